@@ -25,7 +25,7 @@ from rke2_acceptance.api import (
     soft_assertions,
 )
 from rke2_acceptance.cluster.queries.assertions import collect_failures
-from rke2_acceptance.cluster.queries.findings import ProvisionalFinding
+from rke2_acceptance.cluster.queries.findings import NO_HINT, Hint, ProvisionalFinding
 from rke2_acceptance.cluster.queries.gate_warnings import record_warnings
 from rke2_acceptance.cluster.queries.host.units import Units, format_unit_hint
 from rke2_acceptance.cluster.queries.polling import (
@@ -123,7 +123,7 @@ def soft_checks() -> Iterator[None]:
 
 def softly(
     where: str = "",
-    hint: str = "",
+    hint: Hint = NO_HINT,
     *,
     may_be_effect: bool = False,
     subjects: Sequence[Subject] = (),
@@ -142,7 +142,7 @@ def retry(
     repeat_assertions: Callable[[Callable[[], None], Wait, Cluster, str], None],
     *,
     until: str,
-    hint: str = "",
+    hint: Hint = NO_HINT,
     may_be_effect: bool = False,
     subjects: Sequence[Subject] = (),
     then: Callable[..., None] = lambda: None,
@@ -525,7 +525,9 @@ def assert_only_workers_are_labelled(kube: ApiClient, cluster: Cluster, record: 
             with softly(name, format_unlisted_node_hint(name), may_be_effect=True):
                 assert name in listed, f"{name} has the worker label, but is not in the inventory"
         for name in sorted(set(labelled) & listed):
-            with softly(name, "find out who labelled it, before workloads are scheduled there"):
+            with softly(
+                name, Hint("find out who labelled it, before workloads are scheduled there")
+            ):
                 assert name in workers, f"{label.key} is {label.value!r}, expected only on workers"
     record(
         "observed",

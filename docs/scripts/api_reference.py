@@ -86,6 +86,7 @@ _SUPPORTING_TYPES_HEADER = """\
 `api` also exports the types that its signatures mention, so that you can use them in annotations
 and arguments. Their docstrings describe them. Any further types that they mention are internal.
 """
+_PLAIN_TEXT = {"Hint": "str", "NO_HINT": "''"}
 _ATTRIBUTES = re.compile(r"\n\nAttributes:(?:\n .*)+")
 _Function = ast.FunctionDef | ast.AsyncFunctionDef
 
@@ -173,8 +174,12 @@ def list_members(cls: type) -> Iterator[tuple[str, str]]:
 
 @cache
 def parse_module(module: str) -> list[ast.stmt]:
-    """Return the statements of a module."""
-    return ast.parse(inspect.getsource(import_module(module))).body
+    """Return the statements of a module, with each hint as the plain text that `api` accepts."""
+    tree = ast.parse(inspect.getsource(import_module(module)))
+    for node in ast.walk(tree):
+        if isinstance(node, ast.Name):
+            node.id = _PLAIN_TEXT.get(node.id, node.id)
+    return tree.body
 
 
 def get_name(node: ast.stmt) -> str:

@@ -13,7 +13,7 @@ import msgspec
 from rke2_acceptance.cluster.inventory.cluster import Role
 from rke2_acceptance.cluster.inventory.health_checks import find_check
 from rke2_acceptance.cluster.queries.context import Context
-from rke2_acceptance.cluster.queries.findings import Level, split_into_findings
+from rke2_acceptance.cluster.queries.findings import Fix, Level, as_fix, split_into_findings
 from rke2_acceptance.cluster.queries.prefetch import RefreshingClient
 from rke2_acceptance.cluster.queries.results import Unknown
 from rke2_acceptance.cluster.queries.subjects import Kind, Subject
@@ -44,7 +44,7 @@ if TYPE_CHECKING:
     from rke2_acceptance.session.run_state import RunState
 
 _WAIT_INTERVAL_SECONDS: Final = 30.0
-_NO_REPAIR: Final = (
+_NO_REPAIR: Final = Fix(
     "No repair is offered during a FREEZE or while a drill's undo is open. See "
     "`rke2-acceptance status` first."
 )
@@ -124,7 +124,8 @@ class Examiner:
         rows = []
         for row in explanations:
             nodes = [row.node, *row.hosts[:1]]
-            fix = refer_to_role(row.fix, self.run.cluster, nodes, is_bring_up=is_bring_up)
+            steps = tuple(map(as_fix, row.fix))
+            fix = refer_to_role(steps, self.run.cluster, nodes, is_bring_up=is_bring_up)
             if fix and has_open_undo:
                 fix = (_NO_REPAIR,)
             rows.append(msgspec.structs.replace(row, fix=fix))

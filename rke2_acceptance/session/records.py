@@ -3,15 +3,15 @@
 from __future__ import annotations
 
 from dataclasses import dataclass, field, replace
-from typing import TYPE_CHECKING, Any, cast
+from typing import TYPE_CHECKING, Any
 
 from rke2_acceptance.cluster.inventory.access import Reason, ReasonCode
 from rke2_acceptance.cluster.inventory.health_checks import find_check
 from rke2_acceptance.cluster.queries.context import NARROWER_CLAIM
 from rke2_acceptance.cluster.queries.finding_codes import FindingCode
 from rke2_acceptance.cluster.queries.findings import (
+    NO_HINT,
     Finding,
-    FindingsMessage,
     format_findings,
     get_hint_label,
     split_into_findings,
@@ -115,7 +115,7 @@ def serialize_failure(attempt: GateAttempt, cluster: Cluster) -> dict[str, Any]:
         found |= _drop_empty_fields(refusals=_serialize_refusals(outranked, cluster))
     if not gate.acceptable:
         return found
-    unchecked = list(dict.fromkeys(str.__str__(item.copy_with(hint="")) for item in outranked))
+    unchecked = list(dict.fromkeys(str.__str__(item.copy_with(hint=NO_HINT)) for item in outranked))
     found["hazards"] = sorted({str(finding.shows) for finding in findings} & HAZARDS.keys())
     found |= _drop_empty_fields(unchecked=list(map(redact, unchecked[:MAX_LOGGED_ITEMS])))
     has_ended = attempt.call_completed or bool(attempt.errors.keys() & {"setup", "call"})
@@ -163,7 +163,7 @@ def serialize_findings(
     With a cluster, the commands in the hints are adapted to the nodes on which they are to be run.
     With `has_links`, each finding keeps its `symptom_of`, by which the cards of gates are grouped.
     """
-    message = cast("FindingsMessage", format_findings([text]))
+    message = format_findings([text])
     logged = map(Finding, filter(None, message.findings[:MAX_LOGGED_ITEMS]))
     findings = [serialize_finding(finding, cluster, has_links=has_links) for finding in logged]
     omitted = len(message.findings[MAX_LOGGED_ITEMS:])

@@ -7,7 +7,7 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 
 from rke2_acceptance.cluster.inventory.cluster import Role
-from rke2_acceptance.cluster.queries.findings import Finding
+from rke2_acceptance.cluster.queries.findings import Finding, Fix
 from rke2_acceptance.common.findings.verdicts import InconclusiveError, Verdict
 from rke2_acceptance.components.nodes.identity import Identity
 from rke2_acceptance.records.applylog.declarations import (
@@ -194,7 +194,7 @@ class Run(RunState):
                 Finding(
                     f"the kubeconfig leads to another cluster than the log of {self.cluster.name}",
                     details=["their namespaces kube-system have different UIDs"],
-                    fix=["Choose another context, or leave out --inventory."],
+                    fix=[Fix("Choose another context, or leave out --inventory.")],
                     cause="another cluster",
                 )
             )

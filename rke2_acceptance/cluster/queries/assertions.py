@@ -11,8 +11,10 @@ from contextlib import contextmanager
 from typing import TYPE_CHECKING, Final
 
 from rke2_acceptance.cluster.queries.findings import (
+    NO_HINT,
     Finding,
     FindingsMessage,
+    Hint,
     add_subjects,
     combine_findings,
     format_findings,
@@ -40,7 +42,7 @@ _MAX_TEXT_LENGTH: Final = 300
 @contextmanager
 def explain_failure(
     where: str = "",
-    hint: str = "",
+    hint: Hint = NO_HINT,
     *,
     may_be_effect: bool = False,
     subjects: Sequence[Subject] = (),
@@ -59,7 +61,9 @@ def explain_failure(
     except AssertionError as error:
         place = sanitize(where, _MAX_TEXT_LENGTH)
         findings = [
-            type(finding)(finding, where=finding.where or place, hint="" if finding.hint else hint)
+            type(finding)(
+                finding, where=finding.where or place, hint=NO_HINT if finding.hint else hint
+            )
             for finding in _convert_to_findings(error, may_be_effect=may_be_effect)
         ]
         findings = [add_subjects(finding, subjects) for finding in findings]
@@ -80,7 +84,7 @@ def soft_assertions() -> Iterator[Callable[..., AbstractContextManager[None]]]:
     @contextmanager
     def softly(
         where: str = "",
-        hint: str = "",
+        hint: Hint = NO_HINT,
         *,
         may_be_effect: bool = False,
         subjects: Sequence[Subject] = (),

@@ -6,7 +6,7 @@ from collections.abc import Callable, Generator, Iterable
 from dataclasses import dataclass, field, replace
 from functools import partial
 from math import isfinite
-from typing import TYPE_CHECKING, Any, Final, Self, TypeAlias, TypeVar
+from typing import TYPE_CHECKING, Any, Final, Self, TypeAlias, TypeVar, cast
 
 import msgspec
 
@@ -14,6 +14,7 @@ from rke2_acceptance.cluster.queries.findings import (
     Finding,
     Findings,
     Level,
+    as_finding,
     combine_findings,
     get_level,
     require_no_findings,
@@ -184,7 +185,7 @@ class Context:
 
     def combine_results(self, results: Iterable[Findings | Unknown]) -> Findings:
         """Record the warnings among the results of several parts, and return the failures."""
-        findings: list[str] = []
+        findings: list[Finding] = []
         reasons: list[str] = []
         for result in results:
             if isinstance(result, Unknown):
@@ -193,7 +194,7 @@ class Context:
                 findings += result
         return combine_findings(self._apply_policy(findings), reasons)
 
-    def _apply_policy(self, findings: list[str]) -> Iterable[str]:
+    def _apply_policy(self, findings: list[Finding]) -> Iterable[Finding]:
         """Record the warnings, and return the findings as they count for the verdict."""
         for finding in findings:
             if get_level(finding) is Level.WARN:
@@ -226,7 +227,7 @@ class Context:
                 return self.evaluate(*checks)
             except InconclusiveError as error:
                 # `check_eventually` would give up on an inconclusive first attempt.
-                return (str(error),)
+                return (as_finding(str(error)),)
 
         policy = self._get_wait_policy(within)
         require_no_findings(check_eventually(attempt, self.wait, policy, description))
@@ -264,12 +265,13 @@ def collect_findings(steps: Generator[Any, Any, None]) -> Query[Findings]:
 
     If the check is inconclusive after it has found something, its findings are kept.
     """
-    findings: list[str] = []
+    findings: list[Finding] = []
     try:
         step = next(steps)
         while True:
             if isinstance(step, str):
-                findings.append(step)
+                # A user's plain text is passed on as it is.
+                findings.append(cast("Finding", step))
                 step = next(steps)
                 continue
             try:

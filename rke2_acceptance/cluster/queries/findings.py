@@ -20,7 +20,7 @@ if TYPE_CHECKING:
 T = TypeVar("T")
 H = TypeVar("H", bound=str)
 
-Findings: TypeAlias = "tuple[str, ...]"
+Findings: TypeAlias = "tuple[Finding, ...]"
 """The problems that a check has found. An empty tuple means that it passed.
 
 A check outside this package may also return plain text in place of a `Finding`.
@@ -281,14 +281,14 @@ class Finding(str):  # noqa: SLOT000
         *,
         where: str = "",
         expected: str = "",
-        hint: str = "",
+        hint: Hint = NO_HINT,
         cause: str = "",
         code: str = "",
         details: Iterable[str] = (),
         level: Level | None = None,
         urgency: Urgency | None = None,
         diagnose: Iterable[str] = (),
-        fix: Iterable[str] = (),
+        fix: Iterable[Fix] = (),
         symptom_of: Iterable[str] = (),
         may_be_effect: bool = False,
         namespace: str = "",
@@ -366,7 +366,7 @@ class Finding(str):  # noqa: SLOT000
         return self
 
     def copy_with(
-        self, *, hint: str | None = None, fix: tuple[str, ...] | None = None, **changes: Any
+        self, *, hint: Hint | None = None, fix: tuple[Fix, ...] | None = None, **changes: Any
     ) -> Self:
         """Return a copy in which these attributes are replaced, also by empty values."""
         if hint is not None:
@@ -491,18 +491,18 @@ def get_level(finding: str) -> Level:
     return finding.level if isinstance(finding, Finding) else Level.FAIL
 
 
-def combine_findings(findings: Iterable[str], inconclusive: Iterable[str]) -> Findings:
+def combine_findings(findings: Iterable[Finding], inconclusive: Iterable[str]) -> Findings:
     """Return the failures without duplicates. A failure outranks an inconclusive result.
 
     Args:
         findings: The problems that were found. Those with the level `UNKNOWN` count as
-            inconclusive, and warnings are left out.
+            inconclusive, and warnings are left out. Plain text is a failure.
         inconclusive: The reasons why parts of the check could not be evaluated.
 
     Raises:
         InconclusiveError: There are no failures, but part of the check was inconclusive.
     """
-    by_level: dict[Level, dict[str, None]] = {level: {} for level in Level}
+    by_level: dict[Level, dict[Finding, None]] = {level: {} for level in Level}
     for finding in findings:
         by_level[get_level(finding)][finding] = None
     reasons = dict.fromkeys([*by_level[Level.UNKNOWN], *inconclusive])
@@ -532,7 +532,7 @@ def check_all(*checks: Callable[[], Findings]) -> Findings:
     Raises:
         InconclusiveError: There are no findings, but at least one check was inconclusive.
     """
-    findings: list[str] = []
+    findings: list[Finding] = []
     inconclusive: list[str] = []
     for check in checks:
         try:
@@ -542,7 +542,9 @@ def check_all(*checks: Callable[[], Findings]) -> Findings:
     return combine_findings(findings, inconclusive)
 
 
-def format_findings(findings: Iterable[str], consequence: str = "", since: str = "") -> str:
+def format_findings(
+    findings: Iterable[str], consequence: str = "", since: str = ""
+) -> FindingsMessage:
     """Join findings into one `FindingsMessage` for use as the text of an exception.
 
     Args:

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any, ClassVar, Final
 
 from testinfra.backend import base as testinfra_base
 
-from rke2_acceptance.cluster.queries.findings import Finding, Fix
+from rke2_acceptance.cluster.queries.findings import NO_HINT, Finding, Fix
 from rke2_acceptance.cluster.queries.requests import CommandResult, HostCommand, NoResponse
 from rke2_acceptance.cluster.transport.adaptation import adapt_command
 from rke2_acceptance.cluster.transport.errors import (
@@ -194,7 +194,7 @@ class BastionBackend(testinfra_base.BaseBackend):  # type: ignore[misc]  # testi
         error = next(filter(_SUDO_ERROR.match, result.stderr_lines), None) if result.rc else None
         if error is None:
             return None
-        hint = ""
+        hint = NO_HINT
         if "unknown user" in error or "does not exist" in error:
             hint = Fix("name an account that exists there, in host.sudo() or testinfra_hosts")
         elif _SUDO_DENIAL.search(error):

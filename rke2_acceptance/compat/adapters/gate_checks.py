@@ -4,7 +4,14 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any, Final
 
-from rke2_acceptance.cluster.queries.findings import Diagnose, Finding, Findings, Fix, check_all
+from rke2_acceptance.cluster.queries.findings import (
+    Diagnose,
+    Finding,
+    Findings,
+    Fix,
+    Hint,
+    check_all,
+)
 from rke2_acceptance.cluster.queries.results import Unknown, excerpt, require_known
 from rke2_acceptance.common.messages.text import sanitize
 from rke2_acceptance.components.argocd.application import get_target_namespace
@@ -106,7 +113,7 @@ def check_exactly_workers_labelled(registered_nodes: NodeList, cluster: Cluster)
         for name, node in workers.items()
         for finding in check_worker_label(registered_nodes.find_node(name), node, cluster)
     ]
-    hint = "find out who labelled it, before workloads are scheduled there"
+    hint = Hint("find out who labelled it, before workloads are scheduled there")
     for other in registered_nodes.nodes:
         if other.name not in workers and label in other.labels:
             name = sanitize(other.name, _MAX_TEXT_LENGTH)
@@ -120,7 +127,7 @@ def check_exactly_workers_labelled(registered_nodes: NodeList, cluster: Cluster)
 def check_control_planes_tainted(registered_nodes: NodeList, cluster: Cluster) -> Findings:
     """Return a finding for each server that lacks the control-plane taint. Others are allowed."""
     expected_taint = require_setting(cluster.control_plane_taint, "control_plane_taint")
-    findings: list[str] = []
+    findings: list[Finding] = []
     hint = Fix("run play 2 of `rke2-workers.yml`; until then workloads may be scheduled there")
     for node in cluster.control_planes:
         if (registered := registered_nodes.find_node(node.name)) is None:
@@ -144,7 +151,7 @@ def check_agent_taint_removed(registered: NodeList, nodes: Iterable[Node]) -> Fi
     Cilium's operator removes the taint once the agent can serve pods, which may be after the
     agent's pod and the node have become Ready.
     """
-    findings: list[str] = []
+    findings: list[Finding] = []
     for node in nodes:
         if (registered_node := registered.find_node(node.name)) is None:
             findings += check_node_names_registered([node], ())
@@ -164,7 +171,7 @@ def check_argocd_pods_ready(pod_list: PodList, cluster: Cluster) -> Findings:
     )
 
 
-def _check_one_pod_per_component(pod_list: PodList, kubectl: str) -> Iterator[str]:
+def _check_one_pod_per_component(pod_list: PodList, kubectl: str) -> Iterator[Finding]:
     """Yield a finding for each component without exactly one Ready pod, and each foreign pod."""
     pods, hint = [pod for pod in pod_list.pods if not pod.finished], f"{kubectl} get pods -o wide"
     for name in (APPLICATION_CONTROLLER, *DEPLOYMENTS):

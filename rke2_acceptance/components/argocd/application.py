@@ -14,10 +14,12 @@ from msgspec import UNSET, structs
 from rke2_acceptance.cluster.queries import json_models
 from rke2_acceptance.cluster.queries.finding_catalog import get_repair
 from rke2_acceptance.cluster.queries.findings import (
+    NO_HINT,
     Diagnose,
     Finding,
     Findings,
     Fix,
+    Hint,
     Level,
     PermanentFinding,
     combine_findings,
@@ -207,7 +209,7 @@ def check_root_application(
     return findings or combine_findings((), _check_status_is_recent(application, cluster, clock))
 
 
-def _describe_missing_application(cluster: Cluster) -> str:
+def _describe_missing_application(cluster: Cluster) -> Finding:
     """Return the finding that the root Argo CD Application does not exist."""
     files = "-f kubernetes/gitops/app.project.yaml -f kubernetes/gitops/app.root.yaml"
     name = cluster.names.get("argocd_application", "root")
@@ -218,7 +220,7 @@ def _describe_missing_application(cluster: Cluster) -> str:
     )
 
 
-def _check_spec_matches_inventory(application: Application, cluster: Cluster) -> Iterator[str]:
+def _check_spec_matches_inventory(application: Application, cluster: Cluster) -> Iterator[Finding]:
     """Yield a finding for each Argo CD Application setting that is not as expected."""
     names, spec, automated = cluster.names, application.spec, application.spec.sync_policy.automated
     apply = "kubectl apply -f kubernetes/gitops/app.root.yaml"
@@ -288,7 +290,7 @@ def _check_synced_and_healthy(application: Application) -> Iterator[Finding]:
             f"{application}: its health is {excerpt(health)}",
             expected="expected Healthy",
             details=describe_unhealthy_resources(application),
-            hint=get_repair("H27.unhealthy") if health == "Degraded" else "",
+            hint=get_repair("H27.unhealthy") if health == "Degraded" else NO_HINT,
         )
         faults = (
             f"{item} is {item.health.status}: {mask_counters(item.health.message)}"
@@ -355,7 +357,7 @@ def get_controller_subject(application: Application) -> Subject:
     return Subject(Kind.COMPONENT, "argocd-application-controller", application.name)
 
 
-def controller_logs_command(cluster: Cluster) -> str:
+def controller_logs_command(cluster: Cluster) -> Hint:
     """Return the command that shows the log of the application controller."""
     return Diagnose(
         f"kubectl -n {get_argocd_namespace(cluster)} logs argocd-application-controller-0 --tail=50"
@@ -413,7 +415,7 @@ def list_last_sync_warnings(application: Application, cluster: Cluster) -> list[
     ]
 
 
-def _check_last_sync(application: Application, cluster: Cluster) -> Iterator[str]:
+def _check_last_sync(application: Application, cluster: Cluster) -> Iterator[Finding]:
     """Yield findings unless the last sync succeeded and used the reviewed source."""
     last_sync, subject = application.operation, f"{application}: its last sync"
     hint = Fix(format_argocd_hint(cluster, "app", "sync", application.name))

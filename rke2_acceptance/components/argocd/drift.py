@@ -10,7 +10,13 @@ from dataclasses import dataclass
 from functools import partial
 from typing import TYPE_CHECKING, NoReturn
 
-from rke2_acceptance.cluster.queries.findings import Diagnose, Finding, Findings, format_findings
+from rke2_acceptance.cluster.queries.findings import (
+    Diagnose,
+    Finding,
+    Findings,
+    Hint,
+    format_findings,
+)
 from rke2_acceptance.cluster.queries.gate_warnings import record_warnings
 from rke2_acceptance.cluster.queries.kube.argocd import (
     ApplicationSpec,
@@ -85,7 +91,9 @@ def get_deferral_reason(application: Application, cluster: Cluster, clock: Skew 
             )
         )
     message = f"{application} is Synced and manages 0 resources: nothing can drift"
-    return Finding(message, hint=f"run this drill once {get_source_path(cluster)} has a workload")
+    return Finding(
+        message, hint=Hint(f"run this drill once {get_source_path(cluster)} has a workload")
+    )
 
 
 @dataclass(slots=True)
@@ -182,7 +190,7 @@ class SelfHealTracker:
         if not self.saw_out_of_sync:
             message = f"{self.target} is healed, but OutOfSync was never seen"
             raise InconclusiveError(
-                Finding(message, hint="run the drill again: it healed between two polls")
+                Finding(message, hint=Hint("run the drill again: it healed between two polls"))
             )
 
 

@@ -12,7 +12,7 @@ import shlex
 from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, Final, Generic, TypeVar
 
-from rke2_acceptance.cluster.queries.findings import Finding, Findings, Fix, Level
+from rke2_acceptance.cluster.queries.findings import NO_HINT, Finding, Findings, Fix, Level
 from rke2_acceptance.cluster.queries.host.files import quote_path
 from rke2_acceptance.cluster.queries.host.git import parse_commit_id
 from rke2_acceptance.cluster.queries.query import Observer, Query, or_unknown
@@ -176,7 +176,7 @@ def _choose_checkout(
     finding = Finding(
         f"neither checkout's main is known to contain the other's, and {consequence}",
         details=[f"{item.location} is at {item.location.commit[:12]}" for item in (default, other)],
-        hint=_build_pull_hint(default.location, other.location) if disagree else "",
+        hint=_build_pull_hint(default.location, other.location) if disagree else NO_HINT,
         level=Level.UNKNOWN if disagree else Level.WARN,
     )
     return NewestCheckout(default, other, (finding,))

@@ -20,6 +20,7 @@ from rke2_acceptance.cluster.queries.findings import (
     Finding,
     Findings,
     Fix,
+    Hint,
     Level,
     combine_findings,
 )
@@ -134,7 +135,7 @@ _CLI_VERSIONS_WITHOUT_CIS_SUPPORT: Final = frozenset({"0.18.9", "0.19.0", "0.19.
 """These do not apply `--namespace-labels` to cilium-test-ccnp1 and cilium-test-ccnp2."""
 
 _MAX_LISTED_NAMES = 5
-_build_finding = partial(Finding, hint="the whole output is in the evidence")
+_build_finding = partial(Finding, hint=Hint("the whole output is in the evidence"))
 
 
 @dataclass(frozen=True, slots=True)
@@ -482,7 +483,7 @@ def _describe_missing_report(report: ConnectivityReport) -> Finding:
     """Return the finding for a connectivity test that ended without a report."""
     newest = f", the last one {excerpt(report.tests[-1])}" if report.tests else ""
     details = [f"{len(report.tests)} tests had started{newest}", _describe_last_line(report)]
-    hint = "find out what hangs, or raise the limit `connectivity_test`"
+    hint = Hint("find out what hangs, or raise the limit `connectivity_test`")
     if report.rc == TIMEOUT_STATUS:
         problem = "timed out"
     elif report.rc == KILLED_STATUS:
@@ -507,7 +508,7 @@ def _describe_missing_report(report: ConnectivityReport) -> Finding:
     return Finding(finding, fix=[repair])
 
 
-def _check_test_results(report: ConnectivityReport) -> Iterator[str]:
+def _check_test_results(report: ConnectivityReport) -> Iterator[Finding]:
     """Yield findings if tests failed, were filtered out, or ran on a single node only."""
     tests = sum(totals.tests for totals in report.totals)
     yield from report.new_problems
@@ -518,7 +519,7 @@ def _check_test_results(report: ConnectivityReport) -> Iterator[str]:
         details += [f"first: {excerpt(action)}" for action in report.failed_actions[:1]]
         if others := sum(map(len, report.actions_by_failed_test.values())) - len(details[1:]):
             details[-1] += f", and {format_omitted(others)}"
-        hint = "the whole output is in the evidence; for more: cilium sysdump"
+        hint = Hint("the whole output is in the evidence; for more: cilium sysdump")
         yield Finding(
             f"{failed} of {tests} connectivity tests failed",
             details=details,
@@ -536,7 +537,9 @@ def _check_test_results(report: ConnectivityReport) -> Iterator[str]:
         names = format_first_names(map(excerpt, filtered), _MAX_LISTED_NAMES)
         message = f"a filter left out tests: {names}"
         identity = [f"test {name} is filtered out" for name in filtered]
-        yield Finding(message, hint="run it without --test", cause=_FILTER_CAUSE, identity=identity)
+        yield Finding(
+            message, hint=Hint("run it without --test"), cause=_FILTER_CAUSE, identity=identity
+        )
     if _NO_POLICIES_TEST in report.skipped:
         yield _build_finding(
             f"the test {_NO_POLICIES_TEST} was skipped: "

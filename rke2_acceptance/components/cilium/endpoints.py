@@ -18,6 +18,7 @@ from rke2_acceptance.cluster.queries.findings import (
     Finding,
     Findings,
     Fix,
+    Hint,
     PermanentFinding,
 )
 from rke2_acceptance.cluster.queries.kube import objects
@@ -293,7 +294,7 @@ def check_pods_have_endpoints(network: PodNetwork, cluster: Cluster) -> Findings
         findings[_MAX_LISTED_PODS:] = [
             Finding(
                 f"and {format_omitted(len(omitted))} pods",
-                hint="the report names them all",
+                hint=Hint("the report names them all"),
                 identity=[fault for finding in omitted for fault in finding.identity],
             )
         ]

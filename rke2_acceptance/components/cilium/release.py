@@ -17,6 +17,7 @@ from rke2_acceptance.cluster.queries.findings import (
     Finding,
     Findings,
     Fix,
+    Hint,
     Level,
     PermanentFinding,
     combine_findings,
@@ -170,7 +171,7 @@ def check_network_before_cilium(
         )
         details, hint = (
             [excerpt(", ".join(cilium_objects))],
-            "ask the person who installed it what ran before",
+            Hint("ask the person who installed it what ran before"),
         )
         return combine_findings((), [Finding(message, details=details, hint=hint), str(error)])
     return ()

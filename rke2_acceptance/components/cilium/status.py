@@ -22,6 +22,7 @@ from rke2_acceptance.cluster.queries.findings import (
     Diagnose,
     Finding,
     Findings,
+    Hint,
     PermanentFinding,
     combine_findings,
 )
@@ -331,7 +332,7 @@ def summarize_cilium_status(status: CiliumStatusReport) -> dict[str, Any]:
     }
 
 
-def format_cilium_status_hint(cluster: Cluster) -> str:
+def format_cilium_status_hint(cluster: Cluster) -> Hint:
     """Return a hint to run `cilium status` on the bastion."""
     return Diagnose(f"on {cluster.admin_host}: {commands.build_cilium_command(cluster)} status")
 
@@ -394,7 +395,7 @@ def check_cilium_deployments(
         counts = (status.pod_state or {}).get(name)
         if name == RELAY_DEPLOYMENT and name in disabled:
             values = "kubernetes/cilium/values.yaml" if is_runbook else "Cilium's Helm values"
-            values_hint = f"check `hubble:` in {values}"
+            values_hint = Hint(f"check `hubble:` in {values}")
             yield (
                 name,
                 PermanentFinding(
@@ -449,7 +450,7 @@ def describe_uninstalled(cluster: Cluster) -> Finding:
 
 def _check_agent_count(
     status: CiliumStatusReport, registered: NodeList, cluster: Cluster
-) -> Iterator[str]:
+) -> Iterator[Finding]:
     """Yield findings unless there is one ready agent for each registered inventory node.
 
     The DaemonSet's `Desired` count is not enough, because it covers only the nodes that the

@@ -9,7 +9,7 @@ from datetime import datetime, timedelta
 from typing import TYPE_CHECKING, Final
 
 from rke2_acceptance.cluster.inventory.parts import Part
-from rke2_acceptance.cluster.queries.findings import Diagnose, Finding
+from rke2_acceptance.cluster.queries.findings import NO_HINT, Diagnose, Finding, Hint
 from rke2_acceptance.cluster.queries.host import clocks
 from rke2_acceptance.cluster.queries.host.units import Units, parse_start_time
 from rke2_acceptance.cluster.queries.kube import objects
@@ -142,7 +142,7 @@ def _check_any_pod_ready(pods: Sequence[Pod]) -> Findings:
     )
 
 
-def read_start_time(node: Node, unit: Unit, hint: str = "") -> datetime:
+def read_start_time(node: Node, unit: Unit, hint: Hint = NO_HINT) -> datetime:
     """Return when the unit last started, or raise `InconclusiveError` with the hint."""
     try:
         return parse_start_time(unit.started or "")
@@ -152,7 +152,7 @@ def read_start_time(node: Node, unit: Unit, hint: str = "") -> datetime:
 
 
 def check_reported_since_start(
-    node: Node, started: datetime, reported: datetime, renewed: datetime, hint: str = ""
+    node: Node, started: datetime, reported: datetime, renewed: datetime, hint: Hint = NO_HINT
 ) -> Findings:
     """Return a finding unless the kubelet has reported Ready and renewed its Lease since `started`.
 

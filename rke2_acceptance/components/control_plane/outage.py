@@ -17,6 +17,7 @@ from rke2_acceptance.cluster.queries.findings import (
     Finding,
     Findings,
     Fix,
+    Hint,
     check_all,
     combine_findings,
     format_findings,
@@ -526,7 +527,7 @@ class ControlPlaneOutage(Drill):
         finding = partial(
             Finding,
             expected=f"expected {expected_count}",
-            hint="tell the lead; do not remove a member",
+            hint=Hint("tell the lead; do not remove a member"),
         )
         return tuple(
             finding(f"etcd lists {count} members", where=view.node)

@@ -247,7 +247,7 @@ def check_etcd_voters_where_applied(
 
 def merge_alarm_findings(findings: Findings) -> Findings:
     """Return one finding for each alarm, which every member reports about every other one."""
-    merged: list[str] = []
+    merged: list[Finding] = []
     for finding in map(Finding, findings):
         alarms = [alarm for alarm, cause in ALARM_CAUSES.items() if cause in finding.symptom_of]
         merged += [_describe_alarm(alarm) for alarm in alarms] or [finding]
@@ -371,7 +371,7 @@ def _check_member_list(
 
 def _list_inconclusive_reasons(
     membership: Membership, required_nodes: frozenset[str]
-) -> Iterator[str]:
+) -> Iterator[Finding]:
     """Yield the reasons why the view of a required node is missing or incomplete."""
     for view in (item for item in membership.views if item.node in required_nodes):
         if isinstance(view.member_list, Unknown) or isinstance(view.health, Unknown):

@@ -32,6 +32,7 @@ from rke2_acceptance.cluster.queries.findings import (
     Finding,
     Findings,
     Fix,
+    Hint,
     Level,
     PermanentFinding,
     ProvisionalFinding,
@@ -314,7 +315,7 @@ def check_no_unexpected_nodes(registered_names: frozenset[str], cluster: Cluster
     )
 
 
-def format_unlisted_node_hint(name: str) -> str:
+def format_unlisted_node_hint(name: str) -> Hint:
     """Return the advice for a node that is registered, but is not in the inventory."""
     return Fix(
         f"if you have joined {sanitize(name, _MAX_TEXT_LENGTH)}, add it to `nodes` in the "
@@ -323,7 +324,7 @@ def format_unlisted_node_hint(name: str) -> str:
     )
 
 
-def build_unregistered_finding(node: Node) -> str:
+def build_unregistered_finding(node: Node) -> Finding:
     """Build the finding for an inventory node that has no Node object."""
     observed = f"{node.name} is not registered under that name"
     details = [f"look for {node.address} under another name: kubectl get nodes -o wide"]
@@ -495,7 +496,7 @@ def check_node_matches_inventory(
     """Return findings if a registered node's address or versions differ from the inventory."""
     if registered_node is None:
         return ()
-    findings: list[str] = []
+    findings: list[Finding] = []
     # Only the address families that the inventory lists can be compared. A DNS name lists none.
     families = {address.version for address in node.ip_addresses}
     addresses = [ip for ip in map(ip_address, registered_node.addresses) if ip.version in families]

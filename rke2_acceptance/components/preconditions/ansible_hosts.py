@@ -458,7 +458,7 @@ def _check_file_and_hosts(inventory: RenderedInventory, cluster: Cluster) -> Ite
             )
 
 
-def _check_localhost(host: AnsibleHost) -> Iterator[str]:
+def _check_localhost(host: AnsibleHost) -> Iterator[Finding]:
     """Yield a finding unless `localhost` is ungrouped, local and unprivileged.
 
     The roles check the join token on this host.
@@ -476,7 +476,7 @@ def _check_localhost(host: AnsibleHost) -> Iterator[str]:
 
 def _check_vm_host(
     host: AnsibleHost, addresses: tuple[str, ...], cluster: Cluster
-) -> Iterator[str]:
+) -> Iterator[Finding]:
     """Yield a finding if a VM has the wrong address, port, connection type or jump host."""
     bastion = require_setting(cluster.bastion, "bastion")
     port = str(bastion.port) if host.name == bastion.name else "22"

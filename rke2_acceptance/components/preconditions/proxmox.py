@@ -23,6 +23,7 @@ from rke2_acceptance.cluster.queries.findings import (
     Finding,
     Findings,
     Fix,
+    Hint,
     Level,
     check_all,
 )
@@ -58,7 +59,9 @@ if TYPE_CHECKING:
     from rke2_acceptance.common.findings.attestations import Attestation
 
 SERVER_DATA_DIRECTORY = "/var/lib/rancher/rke2/server"
-_ATTEST_HINT = "if the lead accepts that, remove `proxmox` from the inventory and attest the VMs"
+_ATTEST_HINT = Hint(
+    "if the lead accepts that, remove `proxmox` from the inventory and attest the VMs"
+)
 _BIRTH_TIME_LINE = re.compile(r"(?P<seconds>[1-9]\d{8,10}) directory\n?")
 
 _SNAPSHOT_LINE = re.compile(
@@ -69,7 +72,7 @@ _CURRENT_STATE_NAME = "current"
 _VM_NOT_FOUND_PATTERN = re.compile(r"Configuration file '[^']*' does not exist")
 _SNAPSHOT_DETAIL_LINE = re.compile(r"(?P<key>snapstate|snaptime): (?P<value>\S+)")
 _EPOCH_PATTERN = re.compile(r"[1-9]\d{8,10}", re.ASCII)
-_NO_ROLLBACK_HINT = "the VM cannot be rolled back; tell the lead before you continue"
+_NO_ROLLBACK_HINT = Hint("the VM cannot be rolled back; tell the lead before you continue")
 
 
 @dataclass(frozen=True, slots=True)
@@ -137,7 +140,10 @@ def _read_directory_birth_time(
         message = f"rke2-server has run (now {server.active}), but its directory is missing"
         raise InconclusiveError(
             Finding(
-                message, where=host, details=[SERVER_DATA_DIRECTORY], hint="find out who removed it"
+                message,
+                where=host,
+                details=[SERVER_DATA_DIRECTORY],
+                hint=Hint("find out who removed it"),
             )
         )
     return None
@@ -344,7 +350,10 @@ def _check_taken_before_start(
     start = f"rke2-server had started on {server_start.node} by {_format_time(first)}"
     details = [f"{vm} took it at {_format_time(taken)}", start]
     finding = partial(
-        Finding, where=vm.machine, details=details, hint="the lead decides whether it is acceptable"
+        Finding,
+        where=vm.machine,
+        details=details,
+        hint=Hint("the lead decides whether it is acceptable"),
     )
     if lead_seconds < -margin:
         return (
@@ -390,7 +399,9 @@ def require_inaccessible_vms_attested(
         name for name in inaccessible if name not in tokens and name not in by_id
     ):
         message = f"the attestation by {attestation.name} does not name {missing}"
-        hint = "on its Proxmox node: qm listsnapshot VMID; then name each VM in --attest='0.6=…'"
+        hint = Hint(
+            "on its Proxmox node: qm listsnapshot VMID; then name each VM in --attest='0.6=…'"
+        )
         raise InconclusiveError(
             Finding(message, where=missing, hint=hint, code=FindingCode.ATTESTATION_REJECTED)
         )

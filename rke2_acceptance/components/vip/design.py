@@ -228,7 +228,7 @@ def _check_node_config(node_config: KeepalivedNodeConfig, cluster: Cluster) -> I
             yield Finding(finding).copy_with(shows=shows)
 
 
-def _check_vrrp_instance(instance: VrrpInstance, node: Node, cluster: Cluster) -> Iterator[str]:
+def _check_vrrp_instance(instance: VrrpInstance, node: Node, cluster: Cluster) -> Iterator[Finding]:
     """Yield each VRRP setting that differs from the inventory or prevents preemption."""
     design = require_setting(cluster.keepalived, "keepalived")
     vip = f"{cluster.network.vip}/{cluster.network.vip_prefix}"
@@ -290,7 +290,7 @@ def _map_host_addresses(cluster: Cluster) -> dict[str, str]:
 
 def _check_tracked_script(
     instance: VrrpInstance, config: KeepalivedConfig, cluster: Cluster
-) -> Iterator[str]:
+) -> Iterator[Finding]:
     """Yield findings unless the instance tracks the check script with the designed settings."""
     design = require_setting(cluster.keepalived, "keepalived")
     scripts = {script.name: script for script in config.scripts if script.path == design.script}
@@ -362,7 +362,7 @@ def _list_inconclusive_reasons(
         )
 
 
-def _check_values_match(*comparisons: tuple[str, object, object]) -> Iterator[str]:
+def _check_values_match(*comparisons: tuple[str, object, object]) -> Iterator[Finding]:
     """Yield a finding for each (key, observed, expected) triple whose two values differ."""
     for key, observed, expected in comparisons:
         if observed != expected:

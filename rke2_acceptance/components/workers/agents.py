@@ -6,7 +6,7 @@ import shlex
 from ipaddress import ip_address
 from typing import TYPE_CHECKING, Final
 
-from rke2_acceptance.cluster.queries.findings import Diagnose, Finding, Findings, Fix
+from rke2_acceptance.cluster.queries.findings import NO_HINT, Diagnose, Finding, Findings, Fix, Hint
 from rke2_acceptance.cluster.queries.host.files import FileStat, read_file_stat
 from rke2_acceptance.cluster.queries.query import Observer, Query, query
 from rke2_acceptance.cluster.queries.results import excerpt
@@ -31,7 +31,7 @@ if TYPE_CHECKING:
 
 KUBELET_KUBECONFIG_PATH: Final = "/var/lib/rancher/rke2/agent/kubelet.kubeconfig"
 _MAX_TEXT_LENGTH: Final = 80
-_PLAYBOOK_HINT: Final = "check the output of `rke2-workers.yml` for this node"
+_PLAYBOOK_HINT: Final = Hint("check the output of `rke2-workers.yml` for this node")
 
 
 class Agents(Observer):
@@ -51,7 +51,7 @@ def build_node_finding(
     observed: str,
     expected: str = "",
     *,
-    hint: str = "",
+    hint: Hint = NO_HINT,
     subjects: Iterable[Subject] = (),
 ) -> Finding:
     """Return a finding that begins with the node's name, followed by `observed`."""
@@ -60,7 +60,7 @@ def build_node_finding(
     )
 
 
-def format_agent_journal_hint(node: Node) -> str:
+def format_agent_journal_hint(node: Node) -> Diagnose:
     """Return the hint that shows the end of the node's rke2-agent journal."""
     return Diagnose(f"on {node.name}: sudo journalctl -u rke2-agent -n 50")
 

@@ -9,10 +9,12 @@ from typing import TYPE_CHECKING, Final
 from msgspec import convert
 
 from rke2_acceptance.cluster.queries.findings import (
+    NO_HINT,
     Diagnose,
     Finding,
     Findings,
     Fix,
+    Hint,
     combine_findings,
 )
 from rke2_acceptance.cluster.queries.identities import identify, identify_pod, identify_pod_state
@@ -122,7 +124,9 @@ def check_pods_have_controllers(pods: Iterable[Pod], node: Node) -> Findings:
     return (_build_pods_finding(node, "runs pods without a controller", unmanaged, hint),)
 
 
-def _build_pods_finding(node: Node, problem: str, pods: Sequence[Pod], hint: str = "") -> Finding:
+def _build_pods_finding(
+    node: Node, problem: str, pods: Sequence[Pod], hint: Hint = NO_HINT
+) -> Finding:
     """Return a finding about a node that names some of the pods, and identifies all of them."""
     finding = build_node_finding(node, f"{problem}: {format_pod_names(pods)}", hint=hint)
     return identify(finding, map(identify_pod, pods), summary=problem)
@@ -356,7 +360,9 @@ def _describe_irreplaceable_pod(pod: Pod, owner: OwnerReference) -> Finding:
     return Finding(
         f"{owner_name} may not replace {excerpt(str(pod))} after an eviction",
         details=[f"its restartPolicy is {excerpt(pod.restart_policy)}, so its work may be lost"],
-        hint="wait until the pod has finished, or until its owner has moved it to another node",
+        hint=Hint(
+            "wait until the pod has finished, or until its owner has moved it to another node"
+        ),
     )
 
 
@@ -446,7 +452,7 @@ def _list_drain_blockers(
     budgets: Sequence[Budget],
     *,
     timed_out: bool,
-) -> Iterator[str]:
+) -> Iterator[Finding]:
     """Yield findings for pods blocked by a budget, refused by kubectl, or too slow to stop.
 
     Pods that the same budget blocks share one finding.

@@ -245,7 +245,7 @@ class WorkerDrain(WorkerDrill):
         with suppress(AssertionError):
             context.wait_until_passes(
                 lambda: (
-                    ("kubectl drain is still running",)
+                    (Finding("kubectl drain is still running"),)
                     if self._get_drain_run().unit.progress in _IN_PROGRESS_STATES
                     else ()
                 ),

@@ -35,14 +35,14 @@ class _RoleNote(Fix):
 
 
 def refer_to_role(
-    steps: tuple[str, ...], cluster: Cluster, nodes: Collection[str], *, is_bring_up: bool
-) -> tuple[str, ...]:
+    steps: tuple[Fix, ...], cluster: Cluster, nodes: Collection[str], *, is_bring_up: bool
+) -> tuple[Fix, ...]:
     """Return the filtered steps of a repair on these nodes, with the role if they edit settings.
 
     Applying the role restarts RKE2. That is only advised during a bring-up, because rolls and
     restores decide themselves when a node may restart.
     """
-    edits = {step.edits for step in steps if isinstance(step, Fix) and step.edits}
+    edits = {step.edits for step in steps if step.edits}
     has_note = any(isinstance(step, _RoleNote) for step in steps)
     if has_note or not edits or not cluster.has(Part.RUNBOOK_SITE):
         return steps
@@ -54,7 +54,7 @@ def refer_to_role(
     if not is_bring_up:
         note = f"If you change a setting, also correct {variables}."
         return (*steps, _RoleNote(note, Effect.HARMLESS))
-    steps = tuple(reword(step, step.replace(getattr(step, "location", ""), "")) for step in steps)
+    steps = tuple(reword(step, step.replace(step.location, "")) for step in steps)
     corrections = (steps[0], *(step for step in steps[1:] if not only_restarts(step)))
     if Edit.FIXED_SETTING in edits:
         note = (

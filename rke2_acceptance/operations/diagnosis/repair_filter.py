@@ -90,12 +90,12 @@ class Situation:
     is_etcd_split: bool = False
 
 
-def filter_repair(steps: Iterable[str], situation: Situation) -> tuple[str, ...]:
+def filter_repair(steps: Iterable[str], situation: Situation) -> tuple[Fix, ...]:
     """Return the steps that may be printed, and what to do instead of the first that may not.
 
     A step can depend on those before it, so only harmless ones follow a step that is withheld.
     """
-    printed: list[str] = []
+    printed: list[Fix] = []
     replacement: tuple[str, ...] = ()
     for step in _apply_premises(map(_as_fix, steps), situation.premises):
         objection = _find_objection(step, situation)

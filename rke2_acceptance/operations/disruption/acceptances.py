@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING
 
 from rke2_acceptance.cluster.queries.findings import (
     Finding,
+    FindingsMessage,
     add_alternative,
 )
 
@@ -40,12 +41,13 @@ def find_acceptance(
     return reasons[locations[0]] if locations and reasons.keys() >= set(locations) else None
 
 
-def offer_acceptance(finding: str, gate_id: str, scope: str) -> str:
+def offer_acceptance(finding: Finding, gate_id: str, scope: str) -> Finding:
     """Return the finding with the option that would accept it as the last step of its hint.
 
     `scope` says how long the acceptance lasts, and is either `roll` or `run`.
     """
-    if not isinstance(finding, Finding) or "--accept" in finding.hint:
+    has_parts = isinstance(finding, Finding) and not isinstance(finding, FindingsMessage)
+    if not has_parts or "--accept" in finding.hint:
         return finding
     is_one_object = finding.where and " " not in finding.where
     name = f"{gate_id}={finding.where}" if is_one_object else gate_id

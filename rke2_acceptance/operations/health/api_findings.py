@@ -21,7 +21,7 @@ from rke2_acceptance.operations.diagnosis.causes import API_CAUSE, ETCD_QUORUM_C
 from rke2_acceptance.operations.health.removed_parts import list_open_failures
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator
+    from collections.abc import Callable, Iterable, Iterator
     from datetime import datetime
 
     from rke2_acceptance.cluster.queries.kube.model import Reference
@@ -42,14 +42,14 @@ def needs_api(check: Check) -> Check:
 
 
 def build_object_finding(
-    code: str, kind: str, name: Reference, message: str, **fields: Any
+    code: str, kind: str, name: Reference, message: str, fix: Iterable[Fix] = (), **fields: Any
 ) -> Finding:
     """Return a finding about an object, with the command that describes it."""
     defaults: dict[str, Any] = {
         "diagnose": (name.kubectl("describe", kind),),
         "namespace": name.namespace,
     }
-    return Finding(message, code=code, where=str(name), **defaults | fields)
+    return Finding(message, code=code, where=str(name), fix=fix, **defaults | fields)
 
 
 def is_target_silent(ctx: HealthContext, result: Result) -> bool:

@@ -8,7 +8,7 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Final
 
 from rke2_acceptance.cluster.inventory.parts import Cni
-from rke2_acceptance.cluster.queries.findings import Finding, Level, Urgency
+from rke2_acceptance.cluster.queries.findings import Finding, Fix, Level, Urgency
 from rke2_acceptance.cluster.queries.host.forwarding import FIND_SYSCTL_COMMAND, FORWARDING_SETTINGS
 from rke2_acceptance.cluster.queries.kube.model import Reference
 from rke2_acceptance.common.findings.catalog import load_catalog
@@ -111,7 +111,7 @@ def _build_finding(explanation: Explanation, evidence: Evidence) -> Finding:
         urgency=Urgency.CLUSTER_DOWN if is_everywhere else Urgency.DEGRADED,
         details=[*observed, *_describe_hosts(explanation, evidence), SUSPECTED + draft.suspected],
         diagnose=draft.diagnose,
-        fix=[f"if that is confirmed, {draft.fix or _get_usual_fix(explanation.symptom)}"],
+        fix=[Fix(f"if that is confirmed, {draft.fix or _get_usual_fix(explanation.symptom)}")],
     )
     if fault := find_tunnel_fault(explanation, evidence):
         finding = _apply_tunnel_fault(finding, fault, explanation, evidence)
@@ -130,7 +130,7 @@ def _apply_tunnel_fault(
         traffic = _format_traffic(_get_backend(explanation, evidence))
         suspected += f"; if that address is intended, {traffic} is dropped on the way to it"
     if explanation.scope is Scope.EVERYWHERE:
-        fix.append("check the other nodes for the same fault, because no path works")
+        fix.append(Fix("check the other nodes for the same fault, because no path works"))
     return Finding(
         fault.headline,
         where=finding.where if explanation.scope is Scope.EVERYWHERE else fault.node,
@@ -184,7 +184,10 @@ def _apply_policies(
             for policy in policies[:_MAX_NAMES]
         ],
         fix=[
-            "if it denies the traffic, exempt the pods with the label rke2-acceptance/test=network"
+            Fix(
+                "if it denies the traffic, "
+                "exempt the pods with the label rke2-acceptance/test=network"
+            )
         ],
     )
 
@@ -219,7 +222,7 @@ def _build_forwarding_finding(
             _FORWARDING_CAUSE,
         ],
         diagnose=[f"on {node}: {FIND_SYSCTL_COMMAND}"],
-        fix=[f"on {node}: sudo sysctl -w {setting}=1" for setting in settings],
+        fix=[Fix(f"on {node}: sudo sysctl -w {setting}=1") for setting in settings],
     )
 
 
@@ -234,7 +237,7 @@ def describe_restored_forwarding(node: str) -> Finding:
             f"{_FORWARDING_CAUSE}, and will again; the network plugin turns it on for each new pod",
         ],
         diagnose=[f"on {node}: {FIND_SYSCTL_COMMAND}"],
-        fix=["remove the setting that turns it off"],
+        fix=[Fix("remove the setting that turns it off")],
     )
 
 

@@ -57,7 +57,7 @@ class TunnelFault:
     comparison: str
     suspected: str
     diagnose: Sequence[str]
-    fix: Sequence[str]
+    fix: Sequence[Fix]
     may_be_intended: bool = False
 
 
@@ -134,20 +134,22 @@ class _Comparison:
         """Return whether the paths of this node fail, while its peers reach each other."""
         return self.explanation.scope is Scope.NODE and end.name in self.explanation.nodes
 
-    def _advise_restart(self, node: str) -> list[str]:
+    def _advise_restart(self, node: str) -> list[Fix]:
         """Return the steps that make the plugin set up a node again."""
-        steps = [f"restart the network plugin's pod on {node}; if the fault stays, read its log"]
+        steps = [
+            Fix(f"restart the network plugin's pod on {node}; if the fault stays, read its log")
+        ]
         if self.evidence.cni in _AGENT_PODS:
             namespace, label = _AGENT_PODS[self.evidence.cni]
             selectors = f"-l {label} --field-selector spec.nodeName={node}"
-            steps.append(f"kubectl -n {namespace} delete pod {selectors}")
+            steps.append(Fix(f"kubectl -n {namespace} delete pod {selectors}"))
         return steps
 
-    def _advise_interface(self, node: str) -> list[str]:
+    def _advise_interface(self, node: str) -> list[Fix]:
         """Return the step that makes the plugin use another interface."""
         setting = _INTERFACE_SETTINGS.get(self.evidence.cni, "the plugin's settings")
         return [
-            (
+            Fix(
                 f"if that is confirmed, choose the interface that connects {node} to its peers, "
                 f"with {setting}; the setting applies to every node"
             )
@@ -258,7 +260,7 @@ class _Comparison:
                         f"on {end.name}: ip -d link show {end.tunnel.ifname}",
                         f"on {peer.name}: ip -d link show {peer.tunnel.ifname}",
                     ],
-                    ["restart the network plugin's pod on the node with the old settings"],
+                    [Fix("restart the network plugin's pod on the node with the old settings")],
                 )
 
     def _check_local_address(self, end: _End, _peer: _End) -> Iterator[TunnelFault]:
@@ -325,7 +327,7 @@ class _Comparison:
                 f"but {peer.name} uses {peer.tunnel.ifname}",
                 "the plugin's route is gone, or a VPN or another network overlaps the pod range",
                 [f"on {end.name}: ip route get fibmatch {peer.pod_address}"],
-                ["keep other networks out of the pod range", *self._advise_restart(end.name)],
+                [Fix("keep other networks out of the pod range"), *self._advise_restart(end.name)],
             )
 
     def _check_entries(self, end: _End, peer: _End) -> Iterator[TunnelFault]:

@@ -5,6 +5,8 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, TypeAlias
 
+from rke2_acceptance.cluster.queries.findings import NO_HINT, Hint
+
 if TYPE_CHECKING:
     from collections.abc import Iterable
 
@@ -53,7 +55,7 @@ class Wait:
     """
 
     condition: str
-    hint: str = ""
+    hint: Hint = NO_HINT
     reason: str = ""
 
 

@@ -8,7 +8,7 @@ from dataclasses import replace
 from functools import partial
 from typing import TYPE_CHECKING, Final, cast
 
-from rke2_acceptance.cluster.queries.findings import Finding, Fix, Level
+from rke2_acceptance.cluster.queries.findings import Finding, Fix, Hint, Level
 from rke2_acceptance.cluster.queries.host.tcp import Ports, TcpResult
 from rke2_acceptance.cluster.queries.host.units import Units, parse_start_time
 from rke2_acceptance.cluster.queries.kube.lists import get_pods
@@ -56,7 +56,7 @@ if TYPE_CHECKING:
 _WORKLOAD_CHECKS: Final = ("H16", "H17", "H18", "H20", "H30", "H31")
 _KUBELET_PORT: Final = 10250
 _PROBE_SECONDS: Final = 3.0
-_RUN_NEXT: Final = "`rke2-acceptance restore next` prints what is left to do"
+_RUN_NEXT: Final = Hint("`rke2-acceptance restore next` prints what is left to do")
 
 
 def get_running_cluster(ctx: RestoreContext) -> Cluster:
@@ -122,11 +122,11 @@ def check_one_etcd_cluster(ctx: RestoreContext) -> Iterator[Finding]:
         if alarms is None:
             yield Finding("etcd's alarms cannot be read", where=state.name, level=Level.UNKNOWN)
         elif alarms:
-            hint = "`rke2-acceptance health` shows the repair"
+            hint = Hint("`rke2-acceptance health` shows the repair")
             yield Finding(f"etcd has the {', '.join(alarms)}", where=state.name, hint=hint)
 
 
-def check_endpoint_serves_snapshot(ctx: RestoreContext) -> Iterator[str]:
+def check_endpoint_serves_snapshot(ctx: RestoreContext) -> Iterator[Finding]:
     """Yield findings unless the endpoint and every API server have the snapshot's identity."""
     cluster = get_running_cluster(ctx)
     if ctx.attempt.off or ctx.attempt.is_before_cni:
@@ -218,9 +218,12 @@ def check_no_server_left_off(ctx: RestoreContext) -> Iterator[Finding]:
         yield Finding(
             f"{node.name} is still off, and may have {problem}",
             level=level,
-            hint=f"boot it while the other nodes that are off stay off, and at once add "
-            f"`--back={node.name}` to `next`, which prints how to stop its RKE2 and let it rejoin\n"
-            f'if it is wiped, add `--destroyed="{node.name}: HOW" --authorize=NAME` to `after`',
+            hint=Hint(
+                f"boot it while the other nodes that are off stay off, and at once add "
+                f"`--back={node.name}` to `next`, which prints how to stop its RKE2 "
+                "and let it rejoin\n"
+                f'if it is wiped, add `--destroyed="{node.name}: HOW" --authorize=NAME` to `after`'
+            ),
         )
 
 
@@ -233,7 +236,7 @@ def _check_nothing_stale(ctx: RestoreContext) -> Iterator[Finding]:
             continue
         yield Finding("has not been restarted since the reset", where=state.name, hint=_RUN_NEXT)
     for name in observation.unreachable_agents:
-        hint = f"once it answers, {_RUN_NEXT}\n{conditions.format_off_hint(name)}"
+        hint = Hint(f"once it answers, {_RUN_NEXT}\n{conditions.format_off_hint(name)}")
         yield Finding("is unreachable, and may not have been restarted", where=name, hint=hint)
     for state in restarts.list_stale_agents(attempt, observation):
         observed = f"has not been restarted {restarts.AFTER_RETURN}"

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Final
 import msgspec
 
 from rke2_acceptance.cluster.inventory.parts import Part
-from rke2_acceptance.cluster.queries.findings import Finding, Fix, Level
+from rke2_acceptance.cluster.queries.findings import Finding, Fix, Hint, Level
 from rke2_acceptance.cluster.queries.host.units import get_rke2_unit_name
 from rke2_acceptance.cluster.queries.kube.nodes import RegisteredNode, parse_nodes
 from rke2_acceptance.cluster.queries.results import parse_stdout, require_success
@@ -156,7 +156,7 @@ def check_inventory_has_all_members(ctx: RestoreContext) -> Iterator[Finding]:
         yield Finding(
             f"the inventory lacks {format_first_names(unknown, _MAX_NAMES)}",
             details=["a server that is not stopped keeps serving the old cluster"],
-            hint="add every node that still exists to the inventory",
+            hint=Hint("add every node that still exists to the inventory"),
         )
 
 
@@ -179,7 +179,7 @@ def check_version_close_to_snapshot(ctx: RestoreContext) -> Iterator[Finding]:
             observed = f"RKE2 {version} cannot be compared with the snapshot's {saved}"
             yield Finding(observed, where=name, level=Level.UNKNOWN)
         elif distance > 1:
-            hint = "add --rollback to install the snapshot's version"
+            hint = Hint("add --rollback to install the snapshot's version")
             yield Finding(f"RKE2 {version} skips a minor after {saved}", where=name, hint=hint)
 
 
@@ -198,7 +198,7 @@ def _get_snapshot_version(ctx: RestoreContext) -> str:
     return max(versions, key=lambda text: parse_kubernetes_version(text) or (), default="")
 
 
-def check_snapshot_fits(ctx: RestoreContext, node: Node) -> Iterator[str]:
+def check_snapshot_fits(ctx: RestoreContext, node: Node) -> Iterator[Finding]:
     """Yield a finding if the snapshot exceeds the server's etcd quota or its free disk space."""
     if ctx.run.settled:
         # The restore's own files now take up the room that they were found to have.
@@ -420,9 +420,11 @@ def _describe_repetition(attempt_id: str) -> Finding:
     )
 
 
-def _format_replacement_hint(attempt_id: str) -> str:
+def _format_replacement_hint(attempt_id: str) -> Hint:
     """Return the advice on how the lead decides on another reset."""
-    return f'only the lead may decide on a second reset: add `--replace="{attempt_id}: REASON"`'
+    return Hint(
+        f'only the lead may decide on a second reset: add `--replace="{attempt_id}: REASON"`'
+    )
 
 
 def _inherit_baselines(ctx: RestoreContext, replaced_ids: Iterable[str]) -> None:
@@ -465,16 +467,20 @@ def _describe_unfinished(attempt_id: str, record: AttemptRecord | None) -> Findi
     """Return the finding about another restore, which is a drill if there is no record."""
     decision = _format_replacement_hint(attempt_id)
     if record is None:
-        hint = (
+        hint = Hint(
             "`rke2-acceptance restore status` shows the ways out of a FREEZE\n"
             "restore again only after a normal start has succeeded or a rollback was decided\n"
+            f"{decision}"
         )
-        return Finding(f"the restore drill {attempt_id} has not finished", hint=hint + decision)
+        return Finding(f"the restore drill {attempt_id} has not finished", hint=hint)
     return Finding(
         f"the restore {attempt_id} has not finished",
         details=[f"it restores the SHA-256 {record.digest} on {record.server} {record.version}"],
-        hint="to continue it, name its snapshot and its server\n"
-        f"until it has restored etcd, `rke2-acceptance restore abandon` takes it back\n{decision}",
+        hint=Hint(
+            "to continue it, name its snapshot and its server\n"
+            f"until it has restored etcd, `rke2-acceptance restore abandon` takes it back\n"
+            f"{decision}"
+        ),
     )
 
 

@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from functools import cached_property
 from typing import TYPE_CHECKING, Final
 
-from rke2_acceptance.cluster.queries.findings import Diagnose, Finding
+from rke2_acceptance.cluster.queries.findings import Diagnose, Finding, Hint
 from rke2_acceptance.cluster.queries.host.units import format_unit_hint, get_rke2_unit_name
 from rke2_acceptance.operations.restore import conditions, restarts, scripts, settings
 from rke2_acceptance.operations.restore.actions import (
@@ -94,12 +94,12 @@ class Rejoin:
         server = self.observation.find_api_server(self.attempt.uid)
         if server is None:
             yield from map(self._start_peer, peers)
-            yield Stop((Finding("every API server is declared off", hint="bring one back"),))
+            yield Stop((Finding("every API server is declared off", hint=Hint("bring one back")),))
             return
         if self.observation.objects is None:
             yield Wait(
                 f"the API on {server.name} lists its nodes",
-                "`rke2-acceptance health` shows why it does not",
+                Hint("`rke2-acceptance health` shows why it does not"),
             )
         agents = [state for state in waiting if not state.is_server]
         started_agents = [state for state in self.started if not state.is_server]
@@ -309,7 +309,9 @@ class Rejoin:
             yield Finding(
                 f"reaches neither its `server` nor {url}",
                 where=agent.name,
-                hint=f"check its network and firewall\n{conditions.format_off_hint(agent.name)}",
+                hint=Hint(
+                    f"check its network and firewall\n{conditions.format_off_hint(agent.name)}"
+                ),
             )
 
     def _list_agent_commands(self, agent: NodeState) -> list[NodeCommand]:
@@ -431,5 +433,5 @@ def _build_join_failure(state: NodeState, observed: str) -> Stop:
     """Return the stop for a started node that has not joined. Only an agent can be left behind."""
     hint = format_unit_hint(state.name, get_rke2_unit_name(state.node))
     if not state.is_server:
-        hint += f"\n{conditions.format_off_hint(state.name)}"
-    return Stop((Finding(observed, hint=Diagnose(hint)),), has_failed=state.is_server)
+        hint = Diagnose(f"{hint}\n{conditions.format_off_hint(state.name)}")
+    return Stop((Finding(observed, hint=hint),), has_failed=state.is_server)

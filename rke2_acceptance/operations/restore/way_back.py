@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from rke2_acceptance.cluster.queries.findings import Finding, Fix
+from rke2_acceptance.cluster.queries.findings import Finding, Fix, Hint
 from rke2_acceptance.cluster.queries.host.units import format_unit_hint, get_rke2_unit_name
 from rke2_acceptance.operations.restore import baselines, conditions, members, overwrite, rollback
 from rke2_acceptance.operations.restore.actions import (
@@ -149,8 +149,8 @@ def _wait_until_back(cluster: Cluster, attempt: Attempt, state: NodeState) -> De
     age = state.clock - state.marker_times.get("closed", 0)
     if age <= cluster.limits.peer_rejoin:
         return Wait(condition, hint)
-    hint += f"\n{conditions.format_acceptance_hint('unrecovered')}"
-    return build_stop([Finding(f"timed out after {age} s waiting until {condition}", hint=hint)])
+    ways_on = Hint(f"{hint}\n{conditions.format_acceptance_hint('unrecovered')}")
+    return build_stop([Finding(f"timed out after {age} s waiting until {condition}", hint=ways_on)])
 
 
 def _check_way_back_exists(attempt: Attempt, observation: Observation) -> Iterator[Finding]:
@@ -167,7 +167,7 @@ def _check_way_back_exists(attempt: Attempt, observation: Observation) -> Iterat
     if attempt.follows_manual_reset:
         reasons.append(("etcd was reset by hand before this attempt", ""))
     for reason, hint in reasons[:1]:
-        yield Finding(f"there is no way back, because {reason}", hint=hint or forward)
+        yield Finding(f"there is no way back, because {reason}", hint=Hint(hint or forward))
 
 
 def _describe_way_forward(attempt: Attempt, observation: Observation) -> str:

@@ -177,7 +177,7 @@ class RollContext(Context):
             findings += _check_quorum(consistency_facts)
         return findings
 
-    def drop_accepted(self, findings: Iterable[str], *, by_name_only: bool = False) -> Findings:
+    def drop_accepted(self, findings: Iterable[Finding], *, by_name_only: bool = False) -> Findings:
         """Return the findings that were not accepted, and turn the others into warnings.
 
         With `by_name_only`, accepting the whole gate is not enough: the object must be named.
@@ -204,7 +204,7 @@ class RollContext(Context):
                 remaining.append(offer_acceptance(finding, self.check, "roll"))
         return tuple(remaining)
 
-    def _apply_policy(self, findings: list[str]) -> Iterable[str]:
+    def _apply_policy(self, findings: list[Finding]) -> Iterable[Finding]:
         """Return the findings that are not accepted. An accepted one hides no unknown result."""
         return self.drop_accepted(Context._apply_policy(self, findings))
 

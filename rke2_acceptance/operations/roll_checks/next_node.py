@@ -162,9 +162,9 @@ def check_no_node_in_transition(roll: RollContext) -> Query[Findings]:
     return findings
 
 
-def _offer_skip(finding: str, heartbeat: Heartbeat) -> str:
+def _offer_skip(finding: Finding, heartbeat: Heartbeat) -> Finding:
     """Return the finding with the option that skips its node, if that is down or gone."""
-    if not isinstance(finding, Finding) or (heartbeat.node and heartbeat.node.is_ready):
+    if heartbeat.node and heartbeat.node.is_ready:
         return finding
     step = f"if it will not come back, add {format_skip_option(heartbeat.name)}"
     return add_alternative(finding, step)

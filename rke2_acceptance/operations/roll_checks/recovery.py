@@ -180,11 +180,10 @@ def check_uncordoned(roll: RollContext) -> Query[Findings]:
     name = roll.node.name
     registered = yield roll.query(Nodes).node_object.subquery(roll.node)
     if registered is None:
-        hint = format_log_hint(roll.node)
         return (
             Finding(
                 f"{name} is not registered",
-                hint=hint,
+                hint=format_log_hint(roll.node),
                 shows=FindingCode.NODE_NOT_READY,
                 subjects=[Subject(Kind.NODE, name)],
             ),

@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from rke2_acceptance.cluster.inventory.cluster import Role
 from rke2_acceptance.cluster.inventory.parts import Part
-from rke2_acceptance.cluster.queries.findings import Finding, Findings, Fix, PermanentFinding
+from rke2_acceptance.cluster.queries.findings import Finding, Findings, Fix, Hint, PermanentFinding
 from rke2_acceptance.cluster.queries.host.files import read_file_stat
 from rke2_acceptance.cluster.queries.host.units import Units, format_unit_hint, get_rke2_unit_name
 from rke2_acceptance.cluster.queries.kube.nodes import Nodes
@@ -97,10 +97,10 @@ def check_other_members(roll: RollContext) -> Query[Findings]:
     )
 
 
-def describe_removal(roll: RollContext) -> str:
+def describe_removal(roll: RollContext) -> Hint:
     """Return what the operator has to do between `before` and `next`."""
     (name,) = roll.state.nodes
-    return (
+    return Hint(
         f"Before `next`, drain {name} unless it is dead, run `kubectl delete node {name}`, and "
         "rebuild the host. Install and configure RKE2, but start it only after `next` has passed. "
         f"`preflight {name}` checks the rebuilt host and its paths to the other nodes."
@@ -228,7 +228,7 @@ def check_node_is_new(roll: RollContext) -> Query[Findings]:
     """Return a finding until the node has a new Node, and its old etcd member is gone."""
     node = roll.node
     uid, members = yield _query_uid(roll, node), _query_members(roll, node)
-    hint = format_unit_hint(node.name, get_rke2_unit_name(node))
+    hint: Hint = format_unit_hint(node.name, get_rke2_unit_name(node))
     if uid is None:
         observed = "it has not registered with the cluster yet"
     elif uid == get_saved(roll, "uid") or set(members) & set(get_saved(roll, "members")):

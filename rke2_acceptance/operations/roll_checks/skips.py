@@ -6,7 +6,7 @@ import shlex
 from dataclasses import replace
 from typing import TYPE_CHECKING, Final
 
-from rke2_acceptance.cluster.queries.findings import Finding, Findings, Fix, PermanentFinding
+from rke2_acceptance.cluster.queries.findings import Finding, Findings, Fix, Hint, PermanentFinding
 from rke2_acceptance.cluster.queries.kube.nodes import Nodes
 from rke2_acceptance.cluster.transport.routes import list_hosts_behind
 from rke2_acceptance.common.messages.text import sanitize
@@ -68,7 +68,7 @@ def check_failures_accepted(
             yield Finding(
                 f"{name} has failed in this roll, so the same change may break the next node too",
                 where=name,
-                hint=(
+                hint=Hint(
                     "find out why it failed\n"
                     f"to skip it all the same, add --accept={shlex.quote(f'{key}: REASON')}"
                 ),

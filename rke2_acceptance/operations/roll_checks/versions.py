@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, Final
 
 from rke2_acceptance.cluster.inventory.parts import Part
 from rke2_acceptance.cluster.queries.finding_codes import FindingCode
-from rke2_acceptance.cluster.queries.findings import Diagnose, Finding, Findings, Fix
+from rke2_acceptance.cluster.queries.findings import NO_HINT, Diagnose, Finding, Findings, Fix, Hint
 from rke2_acceptance.cluster.queries.host.units import (
     Units,
     format_unit_hint,
@@ -53,7 +53,7 @@ _STATIC_PODS: Final = (
 )
 
 
-def format_log_hint(node: Node) -> str:
+def format_log_hint(node: Node) -> Diagnose:
     """Return the hint that shows the status and the log of the node's RKE2 unit."""
     return format_unit_hint(node.name, get_rke2_unit_name(node))
 
@@ -91,12 +91,12 @@ def check_rke2_version(roll: RollContext) -> Query[Findings]:
     return (Finding(observed, where=node.name, hint=hint, code=code),)
 
 
-def _advise_on_pending_node(roll: RollContext) -> str:
+def _advise_on_pending_node(roll: RollContext) -> Hint:
     """Return the advice for a node that `next` has not yet allowed to restart, or else ""."""
     name = roll.node.name
     if roll.check != "node.version" or roll.state.nodes[name].status is not NodeStatus.PENDING:
-        return ""
-    return f"{name} is not reserved. Before you change it, run `rke2-acceptance upgrade next`"
+        return NO_HINT
+    return Hint(f"{name} is not reserved. Before you change it, run `rke2-acceptance upgrade next`")
 
 
 def check_kubelet_version(roll: RollContext) -> Query[Findings]:

@@ -402,9 +402,9 @@ def format_verification_lines(verification: Verification) -> Iterator[str]:
     elif conflict or verification.foreign_reports:
         yield from format_fork_lines(verification)
         reports = format_first_names(list(verification.foreign_reports), 3)
-        problem = "has conflict markers" if conflict else f"does not match {reports}"
+        symptom = "has conflict markers" if conflict else f"does not match {reports}"
         line = verification.problems[0].line
-        yield f"BROKEN: {path} has forked or was altered, first at line {line}: it {problem}"
+        yield f"BROKEN: {path} has forked or was altered, first at line {line}: it {symptom}"
     elif verification.problems:
         first = verification.problems[0].line
         yield f"BROKEN: {verification.path} was altered or damaged, first at line {first}"

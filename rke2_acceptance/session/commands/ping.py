@@ -6,7 +6,7 @@ from contextlib import suppress
 from typing import TYPE_CHECKING, NamedTuple
 
 from rke2_acceptance.cluster.inventory.parts import Part
-from rke2_acceptance.cluster.queries.findings import Diagnose, Finding, Fix, get_hint_label
+from rke2_acceptance.cluster.queries.findings import Diagnose, Finding, Fix, Hint, get_hint_label
 from rke2_acceptance.cluster.queries.host.clocks import CLOCK_COMMAND, parse_skew
 from rke2_acceptance.cluster.queries.requests import CommandResult, HostCommand, NoResponse, Result
 from rke2_acceptance.cluster.queries.results import build_sudo_password_hint
@@ -94,7 +94,7 @@ def _check_host(
     if (skew := parse_skew(clock)) is None:
         yield Finding("its clock cannot be read", hint=Diagnose(f"on {name}: {CLOCK_COMMAND}"))
     elif skew.exceeds(allowed := cluster.limits.clock_skew):
-        hint: str = Diagnose(f"here and on {name}: timedatectl")
+        hint: Hint = Diagnose(f"here and on {name}: timedatectl")
         yield Finding(f"its clock is off by more than {allowed:g} s", hint=hint)
     if isinstance(sudo, NoResponse):
         yield sudo.reason

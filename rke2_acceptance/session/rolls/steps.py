@@ -10,7 +10,12 @@ from functools import partial
 from typing import TYPE_CHECKING, Any, TypeAlias
 
 from rke2_acceptance.cluster.queries.finding_codes import FindingCode
-from rke2_acceptance.cluster.queries.findings import Finding, format_findings, require_no_findings
+from rke2_acceptance.cluster.queries.findings import (
+    Finding,
+    Hint,
+    format_findings,
+    require_no_findings,
+)
 from rke2_acceptance.cluster.queries.query import run_query
 from rke2_acceptance.common.findings.verdicts import CheckFailedError, InconclusiveError, Verdict
 from rke2_acceptance.common.messages.text import format_count
@@ -96,7 +101,7 @@ def require_same_cluster(
             Finding(
                 f"this is not the cluster on which roll {roll.id} was opened",
                 details=[f"the CA or the kube-system namespace of {witness.name} is another one"],
-                hint=f"check the inventory\nif the cluster was rebuilt on purpose: {abandon}",
+                hint=Hint(f"check the inventory\nif the cluster was rebuilt on purpose: {abandon}"),
             )
         )
 

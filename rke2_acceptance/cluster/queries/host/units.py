@@ -108,7 +108,7 @@ def get_rke2_unit_name(node: Node) -> str:
     return f"rke2-{'server' if node.role is Role.CONTROL_PLANE else 'agent'}.service"
 
 
-def format_unit_hint(host: str, unit: str) -> str:
+def format_unit_hint(host: str, unit: str) -> Diagnose:
     """Return a hint with the commands that show a unit's status and recent log."""
     name = unit.removesuffix(".service")
     return Diagnose(f"on {host}: systemctl status {name}; sudo journalctl -u {name} -n 50")

@@ -7,7 +7,7 @@ from contextlib import suppress
 from typing import TYPE_CHECKING
 
 from rke2_acceptance.cluster.inventory.parts import Part
-from rke2_acceptance.cluster.queries.findings import Diagnose, Finding
+from rke2_acceptance.cluster.queries.findings import Diagnose, Finding, Hint
 from rke2_acceptance.cluster.queries.requests import HostCommand
 from rke2_acceptance.cluster.queries.results import (
     build_sudo_password_hint,
@@ -132,7 +132,7 @@ def create_rke2_yaml_credential(
         if result.rc != 0:
             observed = f"{path} cannot be read"
             listing = adapt_command(cluster, host, f"sudo -n ls -l {kubeconfig.RKE2_YAML_PATH}")
-            hint: str = Diagnose(f"on {host}: {listing}")
+            hint: Hint = Diagnose(f"on {host}: {listing}")
             if is_sudo_password_required(result):
                 observed = "sudo requires a password"
                 hint = build_sudo_password_hint(transport.get_peer(host).user)

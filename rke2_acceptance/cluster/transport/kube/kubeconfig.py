@@ -166,7 +166,7 @@ class AdminCertificate:
                 f"the certificate in {self.where} {state}",
                 f"valid from {self.not_before:%F %R}Z to {self.not_after:%F %R}Z",
                 diagnose=[f"is it {now:%F %R}Z, as this machine says?"],
-                fix=self.renewal_hint.splitlines(),
+                fix=map(Fix, self.renewal_hint.splitlines()),
             )
 
     @property

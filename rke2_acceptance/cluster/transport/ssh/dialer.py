@@ -13,7 +13,7 @@ import paramiko
 
 from rke2_acceptance.cluster.inventory.limits import format_timeout
 from rke2_acceptance.cluster.queries.finding_codes import FindingCode
-from rke2_acceptance.cluster.queries.findings import Diagnose, Fix
+from rke2_acceptance.cluster.queries.findings import Diagnose, Fix, Hint
 from rke2_acceptance.cluster.transport.deadline import Deadline
 from rke2_acceptance.cluster.transport.errors import (
     AuthenticationError,
@@ -148,7 +148,7 @@ def _authenticate(
     if not connection.is_active() and not connection.disconnect_message:
         raise _build_disconnect_error(connection)
     source = f"for {peer.alias} in your SSH configuration" if peer.alias else "in the inventory"
-    hint: str = Diagnose(f"compare user and key {source} with authorized_keys on {peer.name}")
+    hint: Hint = Diagnose(f"compare user and key {source} with authorized_keys on {peer.name}")
     if untried := len(identities) - len(offers):
         setting = peer.describe_setting("key")
         hint = Fix(

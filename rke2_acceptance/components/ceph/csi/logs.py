@@ -11,6 +11,7 @@ from rke2_acceptance.cluster.queries.findings import (
     Diagnose,
     Finding,
     Findings,
+    Hint,
     Level,
     format_findings,
 )
@@ -100,7 +101,7 @@ def check_csi_errors_resolved(
             warning = f"{message}, and have no error; raise its logLevel to see its calls"
             return (Finding(warning, level=Level.WARN),)
         raise InconclusiveError(
-            Finding(message, hint="raise the driver's logLevel, or read the logs by hand")
+            Finding(message, hint=Hint("raise the driver's logLevel, or read the logs by hand"))
         )
     failures: list[Finding] = []
     survived: list[LogEntry] = []
@@ -284,7 +285,7 @@ def require_no_lost_logs(before: PodList, after: PodList) -> None:
             Finding(
                 message,
                 details=gone,
-                hint="select F2.bound to F2.e together",
+                hint=Hint("select F2.bound to F2.e together"),
                 identity=[f"pod {name} was replaced" for name in gone],
             )
         )

@@ -17,6 +17,7 @@ from rke2_acceptance.cluster.queries.findings import (
     Finding,
     Findings,
     Fix,
+    Hint,
     Level,
     combine_findings,
 )
@@ -81,7 +82,7 @@ _MARKER_PATH: Final = f"{_MOUNT_PATH}/marker.txt"
 # The driver opens an encrypted image with LUKS, and the pod then mounts that mapping.
 _RBD_DEVICE: Final = re.compile(r"/dev/(?:(?:rbd|nbd)\d+|mapper/luks-rbd-\S+)")
 
-_RUN_TOGETHER_HINT: Final = "select F2.bound to F2.e together"
+_RUN_TOGETHER_HINT: Final = Hint("select F2.bound to F2.e together")
 LOG_LOOKBACK: Final = timedelta(minutes=10)
 """How far before the creation of the claim the logs are read.
 

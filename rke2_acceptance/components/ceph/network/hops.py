@@ -7,7 +7,7 @@ from functools import partial
 from re import Pattern
 from typing import TYPE_CHECKING, Final, NamedTuple
 
-from rke2_acceptance.cluster.queries.findings import Diagnose, Finding, Findings, Fix, Level
+from rke2_acceptance.cluster.queries.findings import Diagnose, Finding, Findings, Fix, Hint, Level
 from rke2_acceptance.cluster.queries.host.tcp import TcpResult
 from rke2_acceptance.cluster.queries.query import Observer, Query, query
 from rke2_acceptance.cluster.queries.requests import CommandResult, HostCommand, Result
@@ -281,7 +281,7 @@ def _check_gateway_then_monitor(
     hops: tuple[Hop, ...], gateway_addresses: set[str], monitor: str, *, may_be_silent: bool
 ) -> Problems:
     """Yield a problem unless hop 1 is the gateway and hop 2 is the monitor."""
-    hint = f"on that node: traceroute -n {monitor}"
+    hint = Hint(f"on that node: traceroute -n {monitor}")
     make_finding = partial(
         Finding, details=[excerpt("; ".join(map(str, hops)))], hint=Diagnose(hint)
     )
@@ -298,7 +298,7 @@ def _check_gateway_then_monitor(
     elif not gateway_addresses.issuperset(first):
         yield make_finding(f"hop 1 to {monitor} is {' '.join(first)}", expected=_EXPECTED_FIRST_HOP)
     if not second and (monitor,) in later:
-        hint = "wait and retry: the monitor may be rate-limiting its replies"
+        hint = Hint("wait and retry: the monitor may be rate-limiting its replies")
         yield Unknown(
             make_finding(f"hop 2 does not reply, but {monitor} replies at a later hop", hint=hint)
         )

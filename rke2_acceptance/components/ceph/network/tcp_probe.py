@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from typing import TYPE_CHECKING, Final, NamedTuple
 
-from rke2_acceptance.cluster.queries.findings import Finding, Findings, Fix
+from rke2_acceptance.cluster.queries.findings import NO_HINT, Finding, Findings, Fix
 from rke2_acceptance.cluster.queries.host.tcp import TcpResult, classify_connect_error
 from rke2_acceptance.cluster.queries.query import Observer, Query, query
 from rke2_acceptance.cluster.queries.requests import CommandResult, HostCommand, Result
@@ -144,7 +144,7 @@ def _check_port_open(probe: PortProbe) -> Problems:
         yield Finding(
             message,
             expected="must be open",
-            hint=repair if cause else "",
+            hint=repair if cause else NO_HINT,
             cause=cause,
             may_be_effect=not cause,
         )

@@ -187,10 +187,12 @@ def _check_hubble_port(
             )
 
 
-def _build_finding(kind: str, subject: str, message: str, diagnose: str, **fields: Any) -> Finding:
+def _build_finding(
+    kind: str, subject: str, message: str, diagnose: str, fix: Iterable[Fix] = (), **fields: Any
+) -> Finding:
     """Return a finding with the code `H25.<kind>` that a waiver for `cilium` covers."""
     fields |= {"diagnose": (diagnose,), "waivable_as": (("H25", "cilium"),)}
-    return Finding(message, code=f"H25.{kind}", where=subject, **fields)
+    return Finding(message, code=f"H25.{kind}", where=subject, fix=fix, **fields)
 
 
 def check_cilium(ctx: HealthContext) -> Iterator[Finding]:

@@ -7,7 +7,7 @@ from datetime import timedelta
 from typing import TYPE_CHECKING, Final
 
 from rke2_acceptance.cluster.queries.context import Measurement, node_cause
-from rke2_acceptance.cluster.queries.findings import Finding, Level, Urgency
+from rke2_acceptance.cluster.queries.findings import Finding, Fix, Level, Urgency
 from rke2_acceptance.cluster.queries.kube.lists import get_endpoints, get_nodes, get_objects
 from rke2_acceptance.cluster.queries.kube.nodes import Lease
 from rke2_acceptance.cluster.queries.kube.services import (
@@ -170,7 +170,7 @@ def _check_ca_bundle(
             f"the caBundle of webhook {webhook.name} {verb} on {expiry:%F}",
             level=Level.WARN if webhook.failure_policy == "Ignore" else Level.FAIL,
             urgency=Urgency.DEGRADED if days < 0 else Urgency.AT_RISK,
-            fix=("Renew the webhook's CA and certificate with the tool that installed it.",),
+            fix=(Fix("Renew the webhook's CA and certificate with the tool that installed it."),),
         )
 
 

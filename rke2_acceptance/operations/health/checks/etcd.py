@@ -90,7 +90,7 @@ def check_quota(ctx: HealthContext) -> Iterator[Finding]:
             urgency=Urgency.CLUSTER_DOWN,
             details=tuple(_describe_size(member) for member in members),
             diagnose=(_COUNT_OBJECTS_COMMAND,),
-            fix=tuple(list_reclaim_steps(installation, members, disarm=True)),
+            fix=map(Fix, list_reclaim_steps(installation, members, disarm=True)),
             cause=ETCD_NOSPACE_CAUSE,
             waivable_as=tuple(("H7", member.node) for member in members),
         )
@@ -99,7 +99,7 @@ def check_quota(ctx: HealthContext) -> Iterator[Finding]:
         for finding in _attach_causes(ctx, ctx.isolate(node.name, findings)):
             if finding.cause == _SIZE_CAUSE:
                 steps = list_reclaim_steps(installation, members, disarm=False)
-                yield finding.copy_with(fix=tuple(steps))
+                yield finding.copy_with(fix=tuple(map(Fix, steps)))
             else:
                 yield finding
 
@@ -180,7 +180,7 @@ def check_members(ctx: HealthContext) -> Iterator[Finding]:
             level=Level.WARN,
             urgency=Urgency.AT_RISK,
             expected="expected an odd number",
-            fix=("Add one more server with etcd.",),
+            fix=(Fix("Add one more server with etcd."),),
         )
     membership = ctx.query(Etcd).membership
     for check in (

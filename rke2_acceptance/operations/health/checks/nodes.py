@@ -6,7 +6,7 @@ import re
 from typing import TYPE_CHECKING, Any, Final
 
 from rke2_acceptance.cluster.queries.context import Measurement, node_cause
-from rke2_acceptance.cluster.queries.findings import Finding, Level, Urgency
+from rke2_acceptance.cluster.queries.findings import Finding, Fix, Level, Urgency
 from rke2_acceptance.cluster.queries.kube.lists import get_first_page, get_nodes, get_objects
 from rke2_acceptance.cluster.queries.kube.model import Reference
 from rke2_acceptance.cluster.queries.kube.nodes import STARTUP_TAINT, NodeLease, RegisteredNode
@@ -74,7 +74,7 @@ def check_nodes(ctx: HealthContext) -> Iterator[Finding]:
                 f"{name} is registered but not in the inventory",
                 level=Level.WARN,
                 urgency=Urgency.AT_RISK,
-                fix=(f"{step}; until then it is checked through the API only.",),
+                fix=(Fix(f"{step}; until then it is checked through the API only."),),
                 cause=f"unlisted node {name}",
                 waivable_as=(("H16", "nodes"),),
             )
@@ -102,7 +102,10 @@ def _check_node(ctx: HealthContext, node: RegisteredNode) -> Iterator[Finding]:
             node.metadata,
             f"{name} is cordoned",
             urgency=Urgency.AT_RISK,
-            fix=("Find out who cordoned it, and then:", node.metadata.kubectl("uncordon")),
+            fix=(
+                Fix("Find out who cordoned it, and then:"),
+                Fix(node.metadata.kubectl("uncordon")),
+            ),
             symptom_of=(node_cause(name),),
         )
     for condition in node.status.conditions:
@@ -130,16 +133,16 @@ def _check_taints(node: RegisteredNode) -> Iterator[Finding]:
             continue
         if STARTUP_TAINT.fullmatch(taint.key):
             state = "has not been initialized"
-            fix = (
+            fix = Fix(
                 "Repair the controller that removes this taint, such as the cloud controller "
                 "manager. Removing it by hand does not initialize the node."
             )
         elif taint.key in REMOVAL_TAINTS:
             state = "is waiting to be removed"
-            fix = "Read the autoscaler's log, and look for pods that cannot be evicted."
+            fix = Fix("Read the autoscaler's log, and look for pods that cannot be evicted.")
         elif taint.key in _OUT_OF_SERVICE_TAINTS:
             state = "is marked as shut down"
-            fix = "Start the node, and remove the taint once its volumes have been detached."
+            fix = Fix("Start the node, and remove the taint once its volumes have been detached.")
         else:
             continue
         yield build_object_finding(

@@ -7,7 +7,7 @@ from datetime import timedelta
 from typing import TYPE_CHECKING, Any, Final
 
 from rke2_acceptance.cluster.queries.context import Measurement, node_cause
-from rke2_acceptance.cluster.queries.findings import Finding, Level, Urgency, declare_steps
+from rke2_acceptance.cluster.queries.findings import Finding, Fix, Level, Urgency, declare_steps
 from rke2_acceptance.cluster.queries.kube.lists import get_nodes, get_objects, get_pods
 from rke2_acceptance.cluster.queries.kube.nodes import NodeLease
 from rke2_acceptance.cluster.queries.requests import HostCommand
@@ -30,7 +30,7 @@ from rke2_acceptance.operations.health.checks.resources import measure_growth_si
 from rke2_acceptance.records.applylog.health.history import DAY, find_previous_reading
 
 if TYPE_CHECKING:
-    from collections.abc import Container, Iterator, Mapping
+    from collections.abc import Container, Iterable, Iterator, Mapping
     from datetime import datetime
 
     from rke2_acceptance.cluster.inventory.cluster import Cluster, Node
@@ -102,7 +102,7 @@ def check_container_oom_kills(ctx: HealthContext) -> Iterator[Finding]:
             pod,
             f"container {container.name} of pod {pod.name} was OOM-killed",
             level=Level.FAIL if pod.namespace == "kube-system" else Level.WARN,
-            fix=("Raise the container's memory limit, or find out why it needs more.",),
+            fix=(Fix("Raise the container's memory limit, or find out why it needs more."),),
             subjects=[Subject(Kind.RESTARTS, pod.workload)]
             if pod.namespace == "kube-system"
             else (),
@@ -378,7 +378,9 @@ def _list_subjects(pod: PodSummary, kind: Kind) -> list[Subject]:
     return subjects
 
 
-def _build_finding(code: str, pod: PodSummary, message: str, **fields: Any) -> Finding:
+def _build_finding(
+    code: str, pod: PodSummary, message: str, fix: Iterable[Fix] = (), **fields: Any
+) -> Finding:
     """Return a finding about the pod's workload, with the commands that diagnose the pod."""
     diagnose = [pod.kubectl("describe", "pod")]
     if restarted := next(
@@ -394,4 +396,4 @@ def _build_finding(code: str, pod: PodSummary, message: str, **fields: Any) -> F
     if pod.owner == "Node" and not pod.name.startswith("kube-proxy"):
         etcd = causes.etcd_member_cause(pod.node), causes.ETCD_NOSPACE_CAUSE
         defaults["symptom_of"] = (*etcd, causes.ETCD_QUORUM_CAUSE, causes.ETCD_SLOW_DISK_CAUSE)
-    return Finding(message, code=code, where=pod.workload, **defaults | fields)
+    return Finding(message, code=code, where=pod.workload, fix=fix, **defaults | fields)

@@ -214,6 +214,7 @@ def disconnect_hosts(monkeypatch):
         "order.admission.explain_unplannable": ignore,
         "order.admission._repeat_gate": lambda gate, item, *_: item.session.repeat(gate, item),
         "order.dependencies.mark_gate": ignore,
+        "order.dependencies.note_ignored_marker": ignore,
         "order.selection.build_graph": _get_graph,
         "order.selection._is_requested": lambda *_: True,
     }

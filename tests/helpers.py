@@ -24,6 +24,7 @@ from rke2_acceptance.api import (
     require_no_findings,
     soft_assertions,
 )
+from rke2_acceptance.cluster.inventory.pools import is_pool_taint, list_platform_workers
 from rke2_acceptance.cluster.queries.assertions import collect_failures
 from rke2_acceptance.cluster.queries.findings import NO_HINT, Hint, ProvisionalFinding
 from rke2_acceptance.cluster.queries.gate_warnings import record_warnings
@@ -66,7 +67,7 @@ from rke2_acceptance.components.vip.vip import (
 from rke2_acceptance.components.workers.agents import (
     check_worker_joined,
     check_worker_joins_through_vip,
-    format_label_repair,
+    format_label_hint,
     format_taint,
 )
 from rke2_acceptance.records.applylog.health.results import LEFT_OUT
@@ -474,6 +475,11 @@ def are_not_ready_taints(taints: Iterable[V1Taint] | None) -> bool:
     return all(taint.key in NOT_READY_TAINTS for taint in taints or ())
 
 
+def list_unexpected_taints(node: Node, taints: Iterable[V1Taint] | None) -> list[V1Taint]:
+    """Return an agent's taints, without those that it may have if it has its own `label`."""
+    return [taint for taint in taints or () if not is_pool_taint(node, taint.key)]
+
+
 def format_taints(taints: Iterable[V1Taint] | None) -> list[str]:
     """Return each of a node's taints as `key=value:effect`."""
     return [format_taint(taint) for taint in taints or ()]
@@ -499,41 +505,50 @@ def record_pod_states(record: Record, pods: Iterable[V1Pod]) -> None:
 
 
 def assert_only_workers_are_labelled(kube: ApiClient, cluster: Cluster, record: Record) -> None:
-    """Assert that every worker has the inventory's worker label, and that no other node has it."""
-    label = require_setting(cluster.worker_label, "worker_label")
-    workers = {worker.name for worker in cluster.workers}
+    """Assert that each agent has its pool's label, and that only the workers have theirs."""
+    pools = {agent.name: agent.label for agent in cluster.workers if agent.label}
+    label = cluster.worker_label if pools else require_setting(cluster.worker_label, "worker_label")
+    workers = {worker.name: label for worker in list_platform_workers(cluster) if label}
+    expected = workers | pools
     listed = {node.name for node in cluster.nodes}
     nodes = client.CoreV1Api(kube).list_node().items
-    values = {node.metadata.name: (node.metadata.labels or {}).get(label.key) for node in nodes}
-    labelled = sorted(name for name, value in values.items() if value == label.value)
+    labels = {node.metadata.name: node.metadata.labels or {} for node in nodes}
+    labelled = sorted(
+        name for name in labels if label and labels[name].get(label.key) == label.value
+    )
     record("labelled", labelled)
 
     with soft_checks():
-        for name in sorted(workers):
+        for name in sorted(expected):
             with softly(
                 name,
                 Diagnose("kubectl get nodes -o wide"),
                 may_be_effect=True,
                 subjects=about_node(name),
             ):
-                assert name in values, f"{name} is not registered under that name"
-        for name in sorted(workers & values.keys()):
-            value = values[name]
-            with softly(name, format_label_repair(name, label)):
-                assert value == label.value, f"{label.key} is {value!r}, expected {label.value!r}"
+                assert name in labels, f"{name} is not registered under that name"
+        for name in sorted(expected.keys() & labels.keys()):
+            own = expected[name]
+            value = labels[name].get(own.key)
+            with softly(name, format_label_hint(cluster.node(name), own, cluster)):
+                assert value == own.value, f"{own.key} is {value!r}, expected {own.value!r}"
         for name in sorted(set(labelled) - listed):
             with softly(name, format_unlisted_node_hint(name), may_be_effect=True):
                 assert name in listed, f"{name} has the worker label, but is not in the inventory"
         for name in sorted(set(labelled) & listed):
-            with softly(
-                name, Hint("find out who labelled it, before workloads are scheduled there")
-            ):
-                assert name in workers, f"{label.key} is {label.value!r}, expected only on workers"
-    record(
-        "observed",
-        f"The label {label.key}={label.value} is on {len(labelled)} of "
-        f"{format_count(len(nodes), 'node')}: {join_words(labelled)}.",
-    )
+            assert label  # Without a worker label, no node has it.
+            hint = Hint("find out who labelled it, before workloads are scheduled there")
+            with softly(name, hint):
+                owners = "workers without a `label`" if name in pools else "workers"
+                assert name in workers, f"{label.key} is {label.value!r}, expected only on {owners}"
+    observed = [f"The label of another pool is on {join_words(pools)}."] if pools else []
+    if label:
+        observed.insert(
+            0,
+            f"The label {label.key}={label.value} is on {len(labelled)} of "
+            f"{format_count(len(nodes), 'node')}: {join_words(labelled)}.",
+        )
+    record("observed", " ".join(observed))
 
 
 def join_words(items: Iterable[object], if_empty: str = "none") -> str:

@@ -238,6 +238,7 @@ def _build_node_details(layout: Layout, machine: Machine, node: Node) -> dict[st
         "address": str(node.address),
         "other_addresses": list(map(str, node.other_addresses)),
         "machine_id": node.machine_id,
+        "label": machine.label and "=".join(machine.label),
         "ssh": _drop_empty(login) | {"sudo": machine.sudo},
         "rke2": node.paths and asdict(node.paths),
     }

@@ -57,6 +57,19 @@ def _list_subjects(finding: Finding, *kinds: Kind) -> list[Subject]:
     return [subject for subject in finding.subjects if subject.kind in kinds]
 
 
+def _is_waiting(finding: Finding, explanations: Sequence[Explanation]) -> bool:
+    """Return whether a gate's finding is only about pods that wait while another one crashes."""
+    # The findings about the pods of one node have the same id.
+    pods = {f"pod {subject.name}" for subject in _list_subjects(finding, Kind.POD)}
+    key = finding.copy_with(code=get_health_code(finding)).id
+    rows = [
+        row
+        for row in explanations
+        if key in row.findings and (not pods or not pods.isdisjoint(row.chain))
+    ]
+    return bool(rows) and all(row.is_waiting for row in rows)
+
+
 @dataclass
 class Examiner:
     """Examines the failed nodes and objects of one run. A run without failures imports no more.
@@ -184,6 +197,11 @@ class Examiner:
             # The servers are examined for any failure, but a measured cause has its own card.
             covered = {row.node for row in explanations}
             explanations += [row for row in further if row.node not in covered]
+        if any(row.is_waiting for row in explanations):
+            # The first finding heads the gate's card.
+            reported = attempt.get_findings(error)
+            reported.sort(key=lambda finding: _is_waiting(finding, explanations))
+            attempt.set_findings(error, reported)
         return explanations
 
     def _explain_gate(

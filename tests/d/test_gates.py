@@ -30,6 +30,7 @@ from ..helpers import (
     format_taints,
     get_control_plane_taint,
     has_taint,
+    list_unexpected_taints,
     retry,
     soft_checks,
     softly,
@@ -182,12 +183,14 @@ def test_no_taint_is_left_on_a_worker(kube: ApiClient, node: Node, record: Recor
         spec = client.CoreV1Api(kube).read_node(node.name).spec
     taints = format_taints(spec.taints)
     record("taints", taints)
+    unexpected = list_unexpected_taints(node, spec.taints)
+    names = ", ".join(format_taints(unexpected))
     hint = Diagnose(f"kubectl describe node {node.name}")
     with explain_failure(
         node.name,
         hint,
-        may_be_effect=are_not_ready_taints(spec.taints),
+        may_be_effect=are_not_ready_taints(unexpected),
         subjects=about_node(node.name),
     ):
-        assert not taints, f"{node.name} has the taint {', '.join(taints)}, expected none"
+        assert not unexpected, f"{node.name} has the taint {names}, expected none"
     record("observed", describe_taints({node.name: taints}))

@@ -32,6 +32,7 @@ from rke2_acceptance.components.ceph.csi.settings import (
     require_attested_fsid_and_pool,
     summarize_cluster_ids,
 )
+from rke2_acceptance.components.pods.system_components import list_csi_plugin_nodes
 from rke2_acceptance.components.preconditions.checkouts import (
     check_checkout_on_clean_main,
 )
@@ -67,12 +68,14 @@ from ..helpers import (
 from ..sentences import describe_encryption
 
 if TYPE_CHECKING:
-    from collections.abc import Mapping
+    from collections.abc import Mapping, Sequence
 
     from kubernetes.client import ApiClient
 
-    from rke2_acceptance.api import Cluster, Wait
+    from rke2_acceptance.api import Cluster, Node, Wait
+    from rke2_acceptance.cluster.queries.kube.nodes import Nodes
     from rke2_acceptance.components.ceph.csi.settings import CephSettings, StorageClasses
+    from rke2_acceptance.components.pods.rollouts import Rollouts
     from rke2_acceptance.components.secrets.at_rest import SecretsAtRest
     from rke2_acceptance.components.secrets.credential import CredentialCleanup
     from rke2_acceptance.components.secrets.encryption import Encryption
@@ -179,7 +182,9 @@ def test_the_driver_may_be_installed_with_what_there_is(
     may_be_effect=True,
     subjects=about_workload("kube-system", "ceph-csi-rbd-nodeplugin"),
 )
-def test_the_csi_driver_runs(kube: ApiClient, cluster: Cluster, record: Record) -> None:
+def test_the_csi_driver_runs(
+    kube: ApiClient, rollouts: Rollouts, nodes: Nodes, cluster: Cluster, record: Record
+) -> None:
     """Runbook F2: `kubectl -n kube-system get pods -l app=ceph-csi-rbd` → all Running.
 
     STOP: look at the provisioner's logs.
@@ -202,11 +207,12 @@ def test_the_csi_driver_runs(kube: ApiClient, cluster: Cluster, record: Record) 
         may_be_effect=True, subjects=about_workload("kube-system", "ceph-csi-rbd-provisioner")
     ):
         assert "provisioner" in components, "no CSI pod has the label component=provisioner"
+    plugin_nodes = _list_plugin_nodes(cluster, rollouts, nodes)
     with softly(
         hint=Diagnose(plugin_hint),
         subjects=about_workload("kube-system", "ceph-csi-rbd-nodeplugin"),
     ):
-        assert_one_ready_pod_per_node(plugins, "CSI node plugin", cluster.workers)
+        assert_one_ready_pod_per_node(plugins, "CSI node plugin", plugin_nodes)
     assert_pods_on_inventory_nodes(plugins, "CSI node plugin", cluster)
     record("observed", describe_ready_pods(pods, "Ceph CSI"))
 
@@ -270,6 +276,13 @@ def test_the_storage_class_is_as_designed(
         states = storage_classes.secret_states(uses)
         require_only_warnings(record, tuple(check_secrets_exist(uses, states)))
     record("observed", _describe_storage_class(ceph.storage_class, settings))
+
+
+def _list_plugin_nodes(cluster: Cluster, rollouts: Rollouts, nodes: Nodes) -> Sequence[Node]:
+    """Return the agents, except those of another pool whose taints keep the node plugin away."""
+    return list_csi_plugin_nodes(
+        cluster, lambda: rollouts.csi().daemonsets, lambda: nodes.via_api().nodes
+    )
 
 
 def _is_node_plugin(pod: Any) -> bool:

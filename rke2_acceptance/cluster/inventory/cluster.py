@@ -150,6 +150,14 @@ class StopMethod(StrEnum):
 
 
 @dataclass(frozen=True, slots=True)
+class Label:
+    """A label as `key=value`."""
+
+    key: str
+    value: str
+
+
+@dataclass(frozen=True, slots=True)
 class Node:
     """A node of the cluster. Only servers have a keepalived `vip_priority`.
 
@@ -170,6 +178,7 @@ class Node:
         machine_id: If set, nothing runs with sudo until the host has shown this machine ID.
         unreachable_reason: If set, the node is never contacted, and its commands are UNKNOWN for
             this reason. Only discovery sets it.
+        label: The label of an agent of another pool, which it has instead of `worker_label`.
     """
 
     name: str
@@ -184,6 +193,7 @@ class Node:
     other_addresses: tuple[IpAddress, ...] = ()
     machine_id: str | None = None
     unreachable_reason: str | None = None
+    label: Label | None = None
 
     @property
     def data_dir(self) -> str:
@@ -277,14 +287,6 @@ class Waiver:
 
 
 @dataclass(frozen=True, slots=True)
-class Label:
-    """A label as `key=value`."""
-
-    key: str
-    value: str
-
-
-@dataclass(frozen=True, slots=True)
 class Taint:
     """A taint as `key=value:effect`."""
 
@@ -305,7 +307,7 @@ class Cluster:
         nodes: All nodes, in inventory order.
         network: The VIP and the address ranges.
         keepalived: The expected keepalived settings.
-        worker_label: The label that every worker must have.
+        worker_label: The label that every worker must have, unless it has a `label` of its own.
         control_plane_taint: The taint that every server must have.
         stop_method: How a drill stops a server.
         outage_target: The server that the outage drill stops, or None to let it choose.
@@ -420,12 +422,13 @@ class Cluster:
             return part not in self.disabled
         if part is Part.SEVERAL_SERVERS:
             return len(self.control_planes) > 1
+        if part is Part.WORKER_LABEL:
+            return self.worker_label is not None or any(node.label for node in self.nodes)
         derived = {
             Part.BASTION: self.bastion is not None,
             Part.API_ENDPOINT: self.network.endpoint is not None,
             Part.AGENTS: any(node.role is Role.WORKER for node in self.nodes),
             Part.NETWORK_POLICY: self.network.cni not in {Cni.FLANNEL, Cni.OTHER},
-            Part.WORKER_LABEL: self.worker_label is not None,
             Part.SERVER_TAINT: self.control_plane_taint is not None,
             Part.ETCD: any(node.runs_etcd for node in self.nodes),
             Part.KUBECONFIG: "kubeconfig" in self.operations or Part.RUNBOOK_SITE in self.parts,
@@ -481,7 +484,7 @@ class Cluster:
 
     @property
     def workers(self) -> tuple[Node, ...]:
-        """Return the platform workers in inventory order."""
+        """Return the agents of all pools in inventory order."""
         return tuple(node for node in self.nodes if node.role is Role.WORKER)
 
     @property

@@ -8,8 +8,10 @@ from collections.abc import Callable, Iterable
 
 from rke2_acceptance.cluster.inventory.cluster import Cluster, Node
 from rke2_acceptance.cluster.inventory.limit_bounds import find_undo_refusal
+from rke2_acceptance.cluster.inventory.pools import list_platform_workers
 
 _MIN_MEMBERS_TO_LOSE_ONE = 3
+_ONLY_OTHER_POOLS = "every agent has its own `label`, and the drills leave such pools alone"
 
 
 def find_reason_not_to_stop(node: Node, cluster: Cluster) -> str | None:
@@ -60,13 +62,15 @@ def list_stoppable_servers(cluster: Cluster) -> list[Node]:
 
 
 def list_rebootable_agents(cluster: Cluster) -> list[Node]:
-    """Return the agents that may be rebooted, in inventory order."""
-    return [node for node in cluster.workers if not find_reason_not_to_reboot(node, cluster)]
+    """Return the platform workers that may be rebooted, in inventory order."""
+    workers = list_platform_workers(cluster)
+    return [node for node in workers if not find_reason_not_to_reboot(node, cluster)]
 
 
 def list_workload_nodes(cluster: Cluster) -> tuple[Node, ...]:
-    """Return the nodes on which ordinary pods are meant to run."""
-    return cluster.workers if cluster.workers and cluster.control_plane_taint else cluster.nodes
+    """Return the nodes on which ordinary pods are meant to run, without other pools."""
+    nodes = cluster.workers if cluster.workers and cluster.control_plane_taint else cluster.nodes
+    return tuple(node for node in nodes if node.label is None)
 
 
 def find_server_stop_refusal(cluster: Cluster) -> str | None:
@@ -137,9 +141,13 @@ def find_reason_to_omit_drain(cluster: Cluster) -> str | None:
     """Return why draining an agent does not suit this cluster, or None if it does."""
     if not cluster.workers:
         return "this cluster has no agent to drain"
+    workers = list_platform_workers(cluster)
+    if not workers:
+        return _ONLY_OTHER_POOLS
     if len(list_workload_nodes(cluster)) == 1:
-        name = cluster.workers[0].name
-        return f"{name} is the only agent and the servers are tainted: its pods have nowhere to go"
+        name = workers[0].name
+        kind = "agent" if workers == cluster.workers else "agent without a `label`,"
+        return f"{name} is the only {kind} and the servers are tainted: its pods have nowhere to go"
     return None
 
 
@@ -147,8 +155,11 @@ def find_reboot_refusal(cluster: Cluster) -> str | None:
     """Return why no agent of this cluster can be rebooted, or None if one can."""
     if not cluster.workers:
         return "this cluster has no agent to reboot"
+    workers = list_platform_workers(cluster)
+    if not workers:
+        return _ONLY_OTHER_POOLS
     if not list_rebootable_agents(cluster):
-        reasons = _join_reasons(find_reason_not_to_reboot, cluster.workers, cluster)
+        reasons = _join_reasons(find_reason_not_to_reboot, workers, cluster)
         return f"no agent can be rebooted safely: {reasons}"
     return None
 

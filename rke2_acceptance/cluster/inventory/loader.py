@@ -269,6 +269,7 @@ class _ClusterBuilder:
             has_api_server=node["api_server"],
             other_addresses=node["other_addresses"] or (),
             machine_id=node["machine_id"],
+            label=node["label"],
         )
 
     def _build_network(self, network: Section) -> Network:

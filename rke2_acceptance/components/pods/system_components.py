@@ -10,6 +10,7 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final
 
 from rke2_acceptance.cluster.inventory.cluster import Cluster, Label, Node
+from rke2_acceptance.cluster.inventory.pools import is_pool_taint
 from rke2_acceptance.cluster.queries.finding_codes import FindingCode
 from rke2_acceptance.cluster.queries.findings import (
     NO_HINT,
@@ -30,7 +31,9 @@ from rke2_acceptance.common.messages.text import format_count, sanitize
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Iterator, Sequence
 
+    from rke2_acceptance.cluster.queries.kube.nodes import RegisteredNode
     from rke2_acceptance.cluster.queries.kube.pods import Pod
+    from rke2_acceptance.cluster.queries.kube.workloads import DaemonSet
 
 _PULL_FAILURES = frozenset({"ErrImagePull", "ImagePullBackOff"})
 _MAX_TEXT_LENGTH: Final = 80
@@ -218,15 +221,59 @@ def check_one_ready_pod_per_node(
     return tuple(add_subjects(finding, component.subjects) for finding in findings)
 
 
-def check_csi_pods_running(pod_list: PodList, cluster: Cluster) -> Findings:
-    """Return findings unless all CSI pods are Ready, with a node plugin on every worker.
+def list_csi_plugin_nodes(
+    cluster: Cluster,
+    get_daemonsets: Callable[[], Iterable[DaemonSet]],
+    get_nodes: Callable[[], Iterable[RegisteredNode]],
+) -> Sequence[Node]:
+    """Return the agents that need a CSI node plugin.
 
-    At least one provisioner is also required.
+    An agent of another pool needs none if its own taints reserve it, and the DaemonSet stays away.
+    The DaemonSets and the Nodes are read only if there is such an agent.
     """
-    workers = {worker.name for worker in cluster.workers}
+    if not any(agent.label for agent in cluster.workers):
+        return cluster.workers
+    templates = (
+        item.spec.template for item in get_daemonsets() if item.namespace == SYSTEM_NAMESPACE
+    )
+    plugin_labels = {(label.key, label.value) for label in (CEPH_CSI.label, CSI_NODE_PLUGIN.label)}
+    plugins = [
+        template.spec.scheduling_rules
+        for template in templates
+        if plugin_labels <= template.metadata.labels.items()
+    ]
+    registered = {node.name: node for node in get_nodes()}
+
+    def is_kept_away(agent: Node) -> bool:
+        node = registered.get(agent.name)
+        if agent.label is None or node is None or not plugins:
+            return False
+        # Without such a taint, any pod with a volume can be scheduled there.
+        is_reserved = any(
+            is_pool_taint(agent, taint.key) and taint.effect != "PreferNoSchedule"
+            for taint in node.taints
+        )
+        return is_reserved and all(
+            not rules.selects(node)
+            or any(is_pool_taint(agent, taint.key) for taint in rules.list_blocking_taints(node))
+            for rules in plugins
+        )
+
+    return [agent for agent in cluster.workers if not is_kept_away(agent)]
+
+
+def check_csi_pods_running(
+    pod_list: PodList, cluster: Cluster, plugin_nodes: Sequence[Node] | None = None
+) -> Findings:
+    """Return findings unless all CSI pods are Ready, with a node plugin on each of `plugin_nodes`.
+
+    Those are all agents by default. At least one provisioner is also required.
+    """
+    plugin_nodes = cluster.workers if plugin_nodes is None else plugin_nodes
+    workers = {worker.name for worker in plugin_nodes}
     return (
         *check_component_running(pod_list, CSI_PROVISIONER),
-        *check_one_ready_pod_per_node(pod_list, CSI_NODE_PLUGIN, cluster.workers),
+        *check_one_ready_pod_per_node(pod_list, CSI_NODE_PLUGIN, plugin_nodes),
         *check_no_pods_on_unknown_nodes(pod_list, CSI_NODE_PLUGIN, cluster),
         *(
             _build_not_ready_finding(CEPH_CSI.name, pod)

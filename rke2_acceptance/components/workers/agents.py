@@ -6,6 +6,7 @@ import shlex
 from ipaddress import ip_address
 from typing import TYPE_CHECKING, Final
 
+from rke2_acceptance.cluster.inventory.pools import MIN_PLATFORM_WORKERS, list_platform_workers
 from rke2_acceptance.cluster.queries.findings import NO_HINT, Diagnose, Finding, Findings, Fix, Hint
 from rke2_acceptance.cluster.queries.host.files import FileStat, read_file_stat
 from rke2_acceptance.cluster.queries.query import Observer, Query, query
@@ -74,6 +75,15 @@ def format_label_repair(name: str, label: Label) -> Fix:
     return Fix(f"{reason}: {command}", Effect.CHANGES_ETCD)
 
 
+def format_label_hint(node: Node, label: Label, cluster: Cluster) -> Fix:
+    """Return the repair for an agent without its label, which may belong to another pool."""
+    repair = format_label_repair(node.name, label)
+    if node.label or len(list_platform_workers(cluster)) <= MIN_PLATFORM_WORKERS:
+        return repair
+    other_pool = "if the node belongs to another pool, give it that pool's `label` in the inventory"
+    return Fix(f"{other_pool}; otherwise:\n{repair}", *repair.effects)
+
+
 def check_worker_joined(
     registered_node: RegisteredNode | None, node: Node, cluster: Cluster
 ) -> Findings:
@@ -116,8 +126,8 @@ def check_worker_joins_through_vip(
 def check_worker_label(
     registered_node: RegisteredNode | None, node: Node, cluster: Cluster
 ) -> Findings:
-    """Return a finding unless the node has the worker label with exactly the expected value."""
-    label = require_setting(cluster.worker_label, "worker_label")
+    """Return a finding unless the node has its pool's label with exactly the expected value."""
+    label = node.label or require_setting(cluster.worker_label, "worker_label")
     if registered_node is None:
         return (build_unregistered_finding(node),)
     if (value := registered_node.get_label(label.key)) == label.value:

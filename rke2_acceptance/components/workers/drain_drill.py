@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Any, ClassVar
 
 from rke2_acceptance.cluster.inventory.drill_targets import find_drain_refusal, list_workload_nodes
 from rke2_acceptance.cluster.inventory.parts import Part
+from rke2_acceptance.cluster.inventory.pools import list_platform_workers
 from rke2_acceptance.cluster.queries.commands import UNIT_KUBECTL
 from rke2_acceptance.cluster.queries.context import NARROWER_CLAIM
 from rke2_acceptance.cluster.queries.findings import (
@@ -115,9 +116,9 @@ class WorkerDrain(WorkerDrill):
         self.deadline: Deadline
 
     def list_candidates(self) -> Sequence[Node]:
-        """Return all workers, unless their pods would have nowhere to go."""
+        """Return the platform workers, unless their pods would have nowhere to go."""
         refuse_if(find_drain_refusal(self.context.cluster))
-        return self.context.cluster.workers
+        return list_platform_workers(self.context.cluster)
 
     def prepare(self) -> Node:
         """Check that the target's pods can be recreated on other workers, and return the target."""

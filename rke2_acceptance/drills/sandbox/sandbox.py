@@ -91,9 +91,11 @@ def is_scheduled_or_ended(pod: Pod | None) -> bool:
 def check_pods_on_platform_workers(pods: Mapping[str, Pod | None], cluster: Cluster) -> Findings:
     """Return a finding for each pod that no node for workloads has accepted.
 
-    These nodes are the agents if the servers are tainted, and otherwise all nodes.
+    These nodes are the agents if the servers are tainted, and otherwise all nodes. An agent of
+    another pool may take only a pod that does not select the worker label.
     """
     findings, workers = [], {node.name for node in list_workload_nodes(cluster)}
+    other_pools = {node.name for node in cluster.workers if node.label}
     hint = Diagnose("compare the nodes with the inventory: kubectl describe nodes")
     if cluster.has(Part.RUNBOOK_SITE) and (label := cluster.worker_label):
         hint = Diagnose(
@@ -105,7 +107,9 @@ def check_pods_on_platform_workers(pods: Mapping[str, Pod | None], cluster: Clus
             finding = _build_pod_finding(f"{pod} was not scheduled", state)
             next_step = finding.hint or Diagnose("kubectl describe nodes")
             findings.append(Finding(finding, hint=next_step))
-        elif state.node not in workers:
+        elif state.node not in workers and (
+            state.node not in other_pools or cluster.worker_label in state.requested_node_labels
+        ):
             observed = (
                 f"{pod} was scheduled on {excerpt(state.node)}, which is not a platform worker"
             )

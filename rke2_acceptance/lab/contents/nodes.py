@@ -103,8 +103,8 @@ def _build_labels(layout: Layout, machine: Machine) -> dict[str, str]:
         labels[objects.CONTROL_PLANE_ROLE_KEY] = "true"
     if machine.runs_etcd:
         labels[objects.ETCD_ROLE_KEY] = "true"
-    if machine.role is MachineRole.WORKER and layout.worker_label:
-        labels.update([layout.worker_label])
+    if machine.role is MachineRole.WORKER and (label := machine.label or layout.worker_label):
+        labels.update([label])
     if layout.has(Part.RANCHER_PROVISIONED):
         labels |= system_agent.build_labels(machine)
     return labels

@@ -222,7 +222,9 @@ class Workloads:
 
     def __init__(self, world: World, servers: list[Host], agents: list[Host]) -> None:
         self._seed, self._layout, self._phase = world.seed, world.layout, world.phase
-        self._servers, self._agents = servers, agents
+        self._servers = servers
+        # Replicas fill the hosts in order, and the platform's do not belong in another pool.
+        self._agents = sorted(agents, key=lambda host: host.machine.label is not None)
         self._node_indexes = {host.name: index for index, host in enumerate(servers + agents)}
         self._address_counts = Counter[str]()
 

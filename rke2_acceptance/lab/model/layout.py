@@ -71,6 +71,7 @@ class Machine:
         sudo: Whether the sudo program is installed.
         machine_id: The contents of /etc/machine-id, or None to derive them from the seed.
         via: The machine through which the operator reaches it, or None for the usual way.
+        label: The key and value of its own label, if it is an agent of another pool.
     """
 
     name: str
@@ -89,6 +90,7 @@ class Machine:
     sudo: bool = True
     machine_id: str | None = None
     via: str | None = None
+    label: tuple[str, str] | None = None
 
     @property
     def runs_etcd(self) -> bool:
@@ -533,4 +535,5 @@ class _LayoutBuilder:
             has_api_server=node.has_api_server,
             paths=node.paths or Rke2Paths(),
             machine_id=node.machine_id,
+            label=(node.label.key, node.label.value) if node.label else None,
         )

@@ -204,8 +204,8 @@ def get_rke2_settings(layout: Layout, machine: Machine) -> dict[str, str | bool 
             "disable": [] if layout.has(Part.METRICS_SERVER) else ["rke2-metrics-server"],
             "node-taint": ["{}={}:{}".format(*taint)] if taint else [],
         }
-    elif layout.worker_label:
-        settings["node-label"] = ["=".join(layout.worker_label)]
+    elif label := machine.label or layout.worker_label:
+        settings["node-label"] = ["=".join(label)]
     settings |= {
         "node-ip": ",".join(machine.ip_addresses) if machine.other_addresses else "",
         "data-dir": machine.paths.data_dir,

@@ -35,6 +35,11 @@ def check_not_last_agent(ctx: Context, disruption: Disruption) -> Query[Findings
     """Return a finding if the cluster has several agents, and only this one can run pods."""
     name = disruption.node.name
     available, unavailable = yield from _read_agents(ctx, disruption)
+    if disruption.node.label is None:
+        # The agents of another pool are no room for a platform worker's pods.
+        other_pools = {agent.name for agent in ctx.cluster.workers if agent.label}
+        available -= other_pools
+        unavailable = {key: text for key, text in unavailable.items() if key not in other_pools}
     if available != {name} or not unavailable:
         return ()
     finding = Finding(

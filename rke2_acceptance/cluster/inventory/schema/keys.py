@@ -336,6 +336,9 @@ _NODE: Final = Table(
         ),
         "rke2": Key(Table(_PATHS), "Where RKE2 is installed on this node."),
         "vip_priority": Key(values.define_integer(1, 254), "The server's keepalived priority."),
+        "label": Key(
+            values.read_label, "The label of an agent of another pool, instead of `worker_label`."
+        ),
         **VM_KEYS,
     }
 )
@@ -417,7 +420,11 @@ INVENTORY: Final = Table(
         "rke2": Key(_RKE2, "How RKE2 is installed."),
         "network": Key(NETWORK, "The API endpoint and the cluster's networks.", _FOR_RUNBOOK),
         "nodes": Key(ListOf(_NODE), "All servers and agents of the cluster.", _ALWAYS),
-        "worker_label": Key(values.read_label, "A label that every agent has.", _FOR_RUNBOOK),
+        "worker_label": Key(
+            values.read_label,
+            "The label of agents without `label`.",
+            _FOR_RUNBOOK,
+        ),
         "control_plane_taint": Key(
             values.read_taint, "A taint that every server has.", _FOR_RUNBOOK
         ),

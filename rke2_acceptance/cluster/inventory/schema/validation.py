@@ -12,6 +12,7 @@ from rke2_acceptance.cluster.inventory import values
 from rke2_acceptance.cluster.inventory.cluster import Role
 from rke2_acceptance.cluster.inventory.document import InventoryError, Location
 from rke2_acceptance.cluster.inventory.parts import DEFAULT_PARTS, Cni, Part
+from rke2_acceptance.cluster.inventory.pools import MIN_PLATFORM_WORKERS
 from rke2_acceptance.cluster.inventory.schema.keys import VM_KEYS, Required
 from rke2_acceptance.cluster.inventory.schema.reader import Section
 
@@ -41,6 +42,7 @@ def validate_inventory(root: Section) -> Errors:
         _validate_routes,
         _validate_machines,
         _validate_roles,
+        _validate_pools,
         _validate_parts,
         _validate_logins,
         _validate_networks,
@@ -128,6 +130,34 @@ def _validate_roles(root: Section) -> Errors:
         yield root.locate("nodes").error(
             "found no API server, expected a node with `role: server` and without "
             "`api_server: false`"
+        )
+
+
+def _validate_pools(root: Section) -> Errors:
+    """Allow `label` only on agents of another pool, and keep enough workers for the runbook."""
+    pool_agents = []
+    platform_count = 0
+    for node in root.list_sections("nodes"):
+        location = node.locate("label")
+        if not node["label"]:
+            platform_count += node["role"] is Role.WORKER
+        elif node["role"] is Role.CONTROL_PLANE:
+            yield location.error("found on a server, expected on agents only")
+        elif node["label"] == root["worker_label"]:
+            platform_count += 1
+            yield location.error(
+                "found the same label as `worker_label`, expected that of another pool; "
+                "a platform worker needs no `label`"
+            )
+        else:
+            pool_agents.append(node)
+    is_runbook = Part.RUNBOOK_SITE in get_parts(root) and _has_known_roles(root)
+    if is_runbook and pool_agents and platform_count < MIN_PLATFORM_WORKERS:
+        location = pool_agents[0].locate("label")
+        yield location.error(
+            f"found only {platform_count} of the agents without `label`, expected at least "
+            f"{MIN_PLATFORM_WORKERS} platform workers, as the built-in runbook does; if this node "
+            "has lost `worker_label`, label its Node again instead"
         )
 
 

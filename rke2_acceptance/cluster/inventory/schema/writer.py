@@ -285,6 +285,7 @@ def _describe_node(
         "ssh": logins.describe_node(node),
         "rke2": node.paths and _describe_paths(node.paths, shared_paths),
         "vip_priority": node.vip_priority,
+        "label": node.label and "{}={}".format(*astuple(node.label)),
         **_describe_vm(node.vm),
     }
 

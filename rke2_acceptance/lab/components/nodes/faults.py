@@ -15,6 +15,7 @@ from rke2_acceptance.lab.components.cilium import cilium
 from rke2_acceptance.lab.components.health import steady_state
 from rke2_acceptance.lab.components.nodes import taints
 from rke2_acceptance.lab.components.pods.objects import PodTemplate, build_pod
+from rke2_acceptance.lab.components.rolls.replacement import count_daemon_set_pod
 from rke2_acceptance.lab.contents.nodes import build_node
 from rke2_acceptance.lab.faults.registry import FaultError, fault, require_host
 from rke2_acceptance.lab.model import actions, provision
@@ -250,6 +251,19 @@ def inject_stuck_taint(
     taints.add_taint(world.objects, name, key, effect)
 
 
+@fault("node-reserved", "the node has a taint of its own, and only DaemonSets that tolerate it")
+def inject_node_reserved(world: World, node: str, key: str = "example.com/reserved") -> None:
+    """Taint the node as if it had joined with `node-taint`, as the agents of another pool do."""
+    name = require_host(world, node).name
+    taints.add_taint(world.objects, name, key, "NoSchedule")
+    for pod in world.objects.select("Pod", node_name=name):
+        owners = {owner["kind"] for owner in pod["metadata"].get("ownerReferences", ())}
+        keys = {item.get("key") for item in pod["spec"].get("tolerations", ())}
+        if "DaemonSet" in owners and keys.isdisjoint({key, None}):
+            world.objects.delete(*objects.get_object_key(pod))
+            count_daemon_set_pod(world, pod, -1)
+
+
 @fault("label-lost", "the node has lost the worker label")
 def inject_label_lost(world: World, node: str) -> None:
     """Remove the role label, as if the node had registered again without it."""
@@ -321,7 +335,7 @@ def inject_slow_boot(world: World, seconds: float, node: str = "rke-platform02")
 
 def _set_role_label(world: World, node: str, value: str | None) -> None:
     """Set the node's worker label, or remove it if the value is None."""
-    if label := world.layout.worker_label:
+    if label := require_host(world, node).machine.label or world.layout.worker_label:
         _patch_if_exists(world, "Node", node, {"metadata": {"labels": {label[0]: value}}})
 
 

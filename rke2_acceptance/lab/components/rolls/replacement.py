@@ -77,7 +77,7 @@ def remove_node(world: World, host: Host) -> None:
         if _get_owner(pod).get("kind") in ("Node", "DaemonSet"):
             endpoint = store.get("CiliumEndpoint", *get_object_key(pod)[1:])
             removed += [pod, *([endpoint] if endpoint else [])]
-            _count_daemon_set_pod(world, pod, -1)
+            count_daemon_set_pod(world, pod, -1)
         else:
             _move_pod(world, pod, host)
     for item in removed:
@@ -126,7 +126,7 @@ def _mark_ready(pod: KubeObject) -> None:
             condition["status"] = "True"
 
 
-def _count_daemon_set_pod(world: World, pod: KubeObject, change: int) -> None:
+def count_daemon_set_pod(world: World, pod: KubeObject, change: int) -> None:
     """Update the status of the pod's DaemonSet, because no controller runs during a replay."""
     key = "DaemonSet", pod["metadata"]["namespace"], _get_owner(pod)["name"]
     if daemon_set := world.objects.get(*key):
@@ -160,7 +160,7 @@ def _register_node(world: World, host: Host, now: datetime) -> None:
             store.put(objects.build_node_lease(world.seed, host.name, now.replace(microsecond=0)))
         elif item["kind"] == "Pod":
             _mark_ready(item)
-            _count_daemon_set_pod(world, item, 1)
+            count_daemon_set_pod(world, item, 1)
             store.put(item)
         else:
             store.put(item)

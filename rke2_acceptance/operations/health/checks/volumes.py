@@ -18,6 +18,7 @@ from rke2_acceptance.cluster.queries.kube.lists import (
     is_kind_absent,
 )
 from rke2_acceptance.cluster.queries.kube.model import Reference, decode
+from rke2_acceptance.cluster.queries.kube.nodes import RegisteredNode
 from rke2_acceptance.cluster.queries.kube.pods import PodList
 from rke2_acceptance.cluster.queries.kube.storage import (
     Claim,
@@ -26,6 +27,7 @@ from rke2_acceptance.cluster.queries.kube.storage import (
     StorageClass,
     VolumeAttachment,
 )
+from rke2_acceptance.cluster.queries.kube.workloads import DaemonSet
 from rke2_acceptance.cluster.queries.subjects import Kind, Subject
 from rke2_acceptance.common.findings.repairs import Effect
 from rke2_acceptance.common.messages.text import format_age
@@ -34,6 +36,7 @@ from rke2_acceptance.components.pods.system_components import (
     CSI_NODE_PLUGIN,
     Components,
     check_csi_pods_running,
+    list_csi_plugin_nodes,
 )
 from rke2_acceptance.operations.diagnosis.causes import workload_cause
 from rke2_acceptance.operations.health import api_findings
@@ -325,10 +328,15 @@ def check_ceph_driver(ctx: HealthContext) -> Iterator[Finding]:
     unhealthy = [pod for pod in current if not pod.healthy]
     is_starting = unhealthy and all(pod.since and is_recent(ctx, pod.since) for pod in unhealthy)
     if not is_starting or has_lasted(ctx, "the driver is starting"):
+        plugin_nodes = list_csi_plugin_nodes(
+            ctx.cluster,
+            lambda: get_objects(ctx, DaemonSet),
+            lambda: get_objects(ctx, RegisteredNode),
+        )
         yield from ctx.from_gate(
             "H20.driver",
             _DRIVER,
-            lambda: check_csi_pods_running(PodList(current), ctx.cluster),
+            lambda: check_csi_pods_running(PodList(current), ctx.cluster, plugin_nodes),
             symptom_of=_DRIVER_CAUSES,
         )
     users = {pod.node for pod in current}

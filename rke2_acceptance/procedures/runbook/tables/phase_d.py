@@ -47,6 +47,7 @@ GATES: tuple[Gate, ...] = (
         section=f"{_SECTION}, per-worker join gate",
         stop=_STOP_JOIN,
         reads="from the Kubernetes API: the labels of all nodes",
+        deviation="an agent with its own `label` in the inventory must have that label instead",
         requires=frozenset({Part.AGENTS, Part.WORKER_LABEL}),
         acceptable=True,
         keeps_history=False,
@@ -104,6 +105,10 @@ GATES: tuple[Gate, ...] = (
         section=f"{_SECTION}, play 3",
         stop=_STOP_READY,
         reads="from the Kubernetes API: the taints of {node}, until it has none",
+        deviation=(
+            "an agent with its own `label` in the inventory may have taints, except those of "
+            "Kubernetes and Cilium"
+        ),
         scope=GateScope.WORKER,
         requires=frozenset({Part.AGENTS}),
         acceptable=True,

@@ -102,7 +102,8 @@ GATES: tuple[Gate, ...] = (
         deviation="`all Running` does not cover the containers, so all of them must also be ready",
         extra_demands=(
             "Every worker needs a node plugin to mount volumes, and the rollout must be complete, "
-            "so that the tested pods are the configured ones. "
+            "so that the tested pods are the configured ones. An agent with its own `label` needs "
+            "none if its taints keep the DaemonSet away. "
             f"{deviations.NO_RECENT_CRASH}"
         ),
         acceptable=True,

@@ -285,7 +285,7 @@ class Run(RunState):
 
     def _has_cancelled_cleanly(self, attempt: GateAttempt) -> bool:
         """Return whether a drill was interrupted before its fault, and has left nothing behind."""
-        if not refused_drills.was_cancelled(self, attempt, self.drills.signal_handler):
+        if not refused_drills.was_cancelled(self, attempt, self.drills):
             return False
         # The run is ending, and the record depends on whether the lock can be released.
         failure = self.drills.release_lock()

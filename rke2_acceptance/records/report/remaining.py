@@ -130,9 +130,9 @@ def list_remaining_steps(
     """Return the next step and all that follow it.
 
     Nothing follows an adoption, an undo or a failed drill, because their outcome decides what does.
-    Nothing follows while the servers are wiped, because a restore makes the verdicts count again.
+    Nothing follows while the cluster is unidentified, because what is due depends on what is found.
     """
-    if log.current.wiped_line:
+    if log.current.unidentified_line:
         return [first]
     graph = log.build_graph()
     if not first.gate_ids or any(

@@ -21,7 +21,7 @@ from rke2_acceptance.records.applylog.state.drills import SENDING
 from rke2_acceptance.session.outcomes import RunInterruptedError
 
 if TYPE_CHECKING:
-    from rke2_acceptance.session.interrupts import SignalHandler
+    from rke2_acceptance.session.changes.drills import DrillManager
     from rke2_acceptance.session.outcomes import GateAttempt
     from rke2_acceptance.session.run_state import RunState
 
@@ -34,7 +34,7 @@ def keeps_earlier_verdict(run: RunState, attempt: GateAttempt) -> bool:
     return _is_refused_by_suite(run, attempt, was_unhealthy=(HEALTH_BEFORE, "failed") in steps)
 
 
-def was_cancelled(run: RunState, attempt: GateAttempt, signal_handler: SignalHandler) -> bool:
+def was_cancelled(run: RunState, attempt: GateAttempt, drills: DrillManager) -> bool:
     """Return whether a signal has ended a repeated drill before its fault, and no timer is left.
 
     A user's drill or an edited test may have sent changes that the log does not show.
@@ -44,8 +44,8 @@ def was_cancelled(run: RunState, attempt: GateAttempt, signal_handler: SignalHan
         return False
     (error,) = attempt.errors.values()
     # A STOP file raises the same error as a signal does at a safe point.
-    is_deferred_signal = isinstance(error, StopRequestedError) and signal_handler.received_signal
-    if not (is_deferred_signal or isinstance(error, RunInterruptedError)):
+    is_signal = isinstance(error, StopRequestedError) and drills.signal_handler.received_signal
+    if not (is_signal or isinstance(error, RunInterruptedError)):
         return False
     if (steps := _find_steps_of_repeated_drill(run, attempt)) is None:
         return False

@@ -63,7 +63,9 @@ def texts():
         if module.startswith("rke2_acceptance.") and not NOT_FILTERED.match(module)
     }
     sources |= {code: [entry.repair, entry.diagnose] for code, entry in load_catalog().items()}
-    return sources | {cause.name: cause.list_steps() for cause in list_causes()}
+    return sources | {
+        cause.name: [*cause.list_steps(), cause.workload_repair] for cause in list_causes()
+    }
 
 
 REJOIN = {*MAY_DROP_MEMBER, Precondition.MEMBER_IS_DOWN, Precondition.PEERS_HAVE_QUORUM}

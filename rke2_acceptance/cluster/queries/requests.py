@@ -10,7 +10,7 @@ import inspect
 import re
 import shlex
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Protocol, Self, TypeAlias
+from typing import TYPE_CHECKING, Final, Protocol, Self, TypeAlias
 
 from rke2_acceptance.cluster.queries.findings import Diagnose, Finding
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
@@ -18,6 +18,17 @@ from rke2_acceptance.common.findings.verdicts import InconclusiveError
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping, Sequence
     from datetime import datetime
+
+
+SEE_EVIDENCE: Final = Diagnose("the report has the whole command")
+_CHANGING_COMMAND: Final = re.compile(
+    r"(?<![\w./-])(?:rm|mv|ln|mkdir|touch|tee|kill|reboot|systemd-run|cat >)"
+    r"(?![\w.-])"
+    r"|systemctl (?:--\S+ )*(?:start|stop|restart|kill|enable|disable|reset-failed|daemon-reload)"
+    r"|kubectl\b.* (?:apply|create|delete|patch|replace|label|annotate|(?:un)?cordon|drain|scale) "
+    r"|etcd-snapshot (?:save|delete|prune)|--cluster-reset|connectivity test"
+)
+"""The ways in which the suite's own commands change a host or the cluster."""
 
 
 def _is_created_by_test() -> bool:
@@ -63,6 +74,11 @@ class HostCommand:
     is_batched: bool = field(default=False, repr=False, compare=False)
     is_status_only: bool = field(default=False, repr=False)
     is_from_test: bool = field(default_factory=_is_created_by_test, repr=False, compare=False)
+
+    @property
+    def only_reads(self) -> bool:
+        """Return whether advice may repeat the command. A test's own command may do anything."""
+        return not (self.is_from_test or _CHANGING_COMMAND.search(self.command))
 
 
 @dataclass(frozen=True, slots=True)
@@ -228,10 +244,11 @@ class CommandResult:
                 return self.stdout.decode("utf-8")
             except UnicodeDecodeError as error:
                 problem = f"printed bytes that are not UTF-8 ({error.reason} at byte {error.start})"
-        host, command = self.request.host, self.request.command
-        raise InconclusiveError(
-            Finding(f"a command {problem}", where=host, hint=Diagnose(f"on {host}: {command}"))
-        )
+        host = self.request.host
+        hint = Diagnose(f"on {host}: {self.request.command}")
+        if not self.request.only_reads:
+            hint = SEE_EVIDENCE
+        raise InconclusiveError(Finding(f"a command {problem}", where=host, hint=hint))
 
     @property
     def stderr_text(self) -> str:

@@ -16,7 +16,12 @@ from rke2_acceptance.cluster.queries.commands import KUBECTL
 from rke2_acceptance.cluster.queries.finding_codes import FindingCode
 from rke2_acceptance.cluster.queries.findings import Diagnose, Finding, Fix, Hint
 from rke2_acceptance.cluster.queries.preamble import BUNDLED_COMMAND_SUFFIX
-from rke2_acceptance.cluster.queries.requests import CommandResult, HostCommand, NoResponse
+from rke2_acceptance.cluster.queries.requests import (
+    SEE_EVIDENCE,
+    CommandResult,
+    HostCommand,
+    NoResponse,
+)
 from rke2_acceptance.common.findings.repairs import Effect
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.common.messages.text import elide_error, redact_start, sanitize
@@ -58,7 +63,6 @@ _MAX_EXCERPT_LENGTH = 300
 _MAX_SCANNED_LENGTH = 16 * _MAX_EXCERPT_LENGTH
 _MAX_COMMAND_LENGTH = 140
 _MAX_ADVISED_COMMAND_LENGTH = 500
-_SEE_EVIDENCE: Final = Diagnose("the report has the whole command")
 _SUDO_COMMAND_NOT_FOUND = re.compile(r"(?m)^sudo: \S+: command not found$")
 _SUDO_NOT_INSTALLED = re.compile(r"(?m): sudo: (command )?not found$")
 _SUDO_REFUSED_PATTERN = re.compile(
@@ -203,8 +207,8 @@ def build_rerun_hint(request: HostCommand) -> Diagnose:
         # Any command of the bundle may be at fault, so look for a host that is overloaded.
         return Diagnose(f"on {request.host}: uptime")
     is_printable = command.isprintable() and len(command) <= _MAX_ADVISED_COMMAND_LENGTH
-    if request.secret or request.stdin or not is_printable:
-        return _SEE_EVIDENCE
+    if request.secret or request.stdin or not (is_printable and request.only_reads):
+        return SEE_EVIDENCE
     return Diagnose(f"on {request.host}: {command}")
 
 
@@ -361,7 +365,7 @@ def parse_stdout(output: CommandResult, parse: Callable[[str], T], *, quote: boo
             output,
             f"{_describe_output(output)} could not be parsed",
             detail,
-            build_rerun_hint(output.request) if quote else _SEE_EVIDENCE,
+            build_rerun_hint(output.request) if quote else SEE_EVIDENCE,
         ) from None
 
 

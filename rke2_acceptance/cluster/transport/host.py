@@ -66,7 +66,7 @@ def _unexpected_exit_error(result: CommandResult) -> TransportError:
     stderr = result.stderr_bytes.decode(errors="replace").strip()
     denied = "denied" in stderr or "not permitted" in stderr
     hint = Fix("run it inside `with host.sudo():`") if denied else ""
-    request = HostCommand(result.backend.hostname, result.command.decode(), 0)
+    request = HostCommand(result.backend.hostname, result.command.decode(), 0, is_from_test=True)
     error = build_command_error(
         request, f"exited with status {result.rc}", to_printable_line(stderr), hint=hint
     )

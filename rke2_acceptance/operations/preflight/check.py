@@ -436,9 +436,8 @@ class Preflight:
     def _choose_cni(self, server: Machine | None) -> tuple[Cni, bool]:
         """Return the network plugin, and whether RKE2's own chart will install it."""
         cluster = self._ctx.cluster
-        if server and server.host.cni in set(Cni):
-            is_disabled = f"rke2-{server.host.cni}" in get_items(server.settings, "disable")
-            return Cni(server.host.cni), not is_disabled
+        if server and server.host.configured_cni in set(Cni):
+            return Cni(server.host.configured_cni), server.host.cni != "none"
         if server or cluster.has(Part.RUNBOOK_SITE):
             return cluster.network.cni, False
         return cluster.network.cni if cluster.sha256 or cluster.discovered else Cni.CANAL, True

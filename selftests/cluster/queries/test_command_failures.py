@@ -3,7 +3,7 @@
 import pytest
 
 from rke2_acceptance.cluster.queries.requests import CommandResult, HostCommand
-from rke2_acceptance.cluster.queries.results import require_success, stderr_reason
+from rke2_acceptance.cluster.queries.results import build_rerun_hint, require_success, stderr_reason
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from selftests.components.world import AT
 
@@ -68,3 +68,19 @@ def test_a_failure_message_names_the_cause(stderr, expected):
         require_success(
             CommandResult(HostCommand("rke-cp01", "sudo -n qm list", 1.0), 1, b"", stderr, AT, 0.0)
         )
+
+
+@pytest.mark.parametrize(
+    ("command", "is_from_test", "is_repeated"),
+    [
+        ("sudo -n systemctl show rke2-server", False, True),
+        ("kubectl get pods -l app=web -o json", False, True),
+        ("sudo -n systemctl stop 'drill-*'", False, False),
+        ("rm -r /run/drill/lock", False, False),
+        ("kubectl -n default delete secret probe", False, False),
+        ("/opt/my-script", True, False),
+    ],
+)
+def test_a_diagnose_line_repeats_only_a_command_that_reads(command, is_from_test, is_repeated):
+    hint = build_rerun_hint(HostCommand("a", command, 1, is_from_test=is_from_test))
+    assert (command in hint) is is_repeated

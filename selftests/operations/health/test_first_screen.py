@@ -67,7 +67,7 @@ def test_without_an_inventory_kubectl_is_advised_on_the_login_server():
 
 @pytest.mark.parametrize("secret", [False, True])
 def test_a_failed_command_is_advised_in_full_unless_it_prints_secrets(secret):
-    request = HostCommand("a", f"cat /{'long' * 60}", 5, secret=secret)
+    request = HostCommand("a", f"cat /{'long' * 60}", 5, secret=secret, is_from_test=False)
     hint = build_command_error(request, "timed out").finding.hint
     assert (hint == f"on a: {request.command}") is not secret
 

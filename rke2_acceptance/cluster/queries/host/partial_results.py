@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, TypeVar
 
 from rke2_acceptance.cluster.queries.findings import Diagnose, Finding
+from rke2_acceptance.cluster.queries.requests import SEE_EVIDENCE
 from rke2_acceptance.cluster.queries.results import (
     Unknown,
     format_exit_status,
@@ -35,12 +36,13 @@ def list_unknown_reasons(*values: object) -> list[str]:
 def unexpected_result_error(result: CommandResult, observed: str) -> InconclusiveError:
     """Build the error for an ambiguous result, with its exit status and the command to retry."""
     host, exit_status = result.request.host, f"exited with {format_exit_status(result)}"
+    rerun = Diagnose(f"on {host}: {result.request.command}")
     return InconclusiveError(
         Finding(
             observed,
             where=host,
             details=[exit_status],
-            hint=Diagnose(f"on {host}: {result.request.command}"),
+            hint=rerun if result.request.only_reads else SEE_EVIDENCE,
             may_be_effect=True,
         )
     )

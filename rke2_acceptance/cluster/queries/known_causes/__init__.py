@@ -114,6 +114,8 @@ class KnownCause(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
         edits: How `repair` changes RKE2's settings, if it does.
         by_premise: Further steps of `repair` that suit only some clusters. Each is a clause that
             can follow its premise's condition. `meaning` and `repair` must suit every cluster.
+        workload_repair: What to do instead of all other steps if the line is from a pod whose
+            manifest RKE2 does not generate, so that its settings cannot be at fault.
         removal: A branch of `repair` that deletes or disables something. It is left out if that
             thing is measured to be in use.
         restart: The restart of RKE2 that follows `repair`. It can be withheld by itself.
@@ -146,6 +148,7 @@ class KnownCause(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     effects: frozenset[Effect] = frozenset()
     edits: Edit | None = None
     by_premise: dict[Premise, str] = {}
+    workload_repair: str = ""
     removal: str = ""
     restart: str = ""
     match: Patterns = Patterns([])

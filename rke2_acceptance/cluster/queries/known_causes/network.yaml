@@ -136,6 +136,7 @@ conntrack-read-only:
   match: ['nf_conntrack(_max|/parameters/hashsize): (permission denied|operation not supported|read-only)']
   meaning: kube-proxy may not change the size of the connection table, as on a node that is itself a container
   repair: Add `conntrack-max-per-core=0` to `kube-proxy-arg` on that node. Set net.netfilter.nf_conntrack_max on the container's host instead.
+  workload_repair: Set kube-proxy's `conntrack.maxPerCore` to 0 in the workload's manifest or Helm values. Set net.netfilter.nf_conntrack_max on the container's host instead.
   effects: [harmless]
   edits: setting
   restart: Then restart RKE2 on that node.

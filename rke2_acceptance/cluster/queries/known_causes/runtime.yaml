@@ -107,10 +107,11 @@ container-flag:
   match: ['unknown (shorthand )?flag:', 'flag provided but not defined', 'unrecognized feature gate']
   logs: [pod]
   meaning: the container is given a flag or a feature gate that this version does not accept
-  repair: Correct it in the workload's manifest or Helm values. For a static pod, correct RKE2's setting for its arguments, such as `kube-proxy-arg`.
-  effects: [changes-etcd]
-  edits: in-part
-  restart: Then restart RKE2 on that node if you have changed one of its settings.
+  repair: Correct RKE2's setting for this static pod's arguments, such as `kube-proxy-arg`.
+  workload_repair: Correct it in the workload's manifest or Helm values, or use an image that accepts it.
+  effects: [harmless]
+  edits: setting
+  restart: Then restart RKE2 on that node.
   source: rancher/rke2-docs:docs/reference/server_config.md
   when: fatal
 reference-missing:

@@ -81,9 +81,15 @@ class Host:
         return self.facts.get_unit(self.unit).sub == "running"
 
     @property
-    def cni(self) -> str:
+    def configured_cni(self) -> str:
         """Return the network plugin, which follows Multus in the list if that is used."""
         return (get_items(self.shared_values or {}, "cni") or ["canal"])[-1]
+
+    @property
+    def cni(self) -> str:
+        """Return the network plugin that RKE2 installs, or `none` if its chart is disabled."""
+        disabled = get_items(self.shared_values or {}, "disable")
+        return "none" if f"rke2-{self.configured_cni}" in disabled else self.configured_cni
 
     @property
     def default_address(self) -> str:

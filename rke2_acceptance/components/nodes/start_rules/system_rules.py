@@ -159,7 +159,7 @@ def _list_needed_modules(host: Host) -> dict[str, Level]:
     modules = {"nf_conntrack": Level.FAIL}
     if not {"snapshotter", "container-runtime-endpoint"} & host.values.keys():
         modules["overlay"] = Level.FAIL
-    if host.cni != "none":
+    if host.configured_cni != "none":
         modules["vxlan"] = Level.FAIL
     mode = reveal_value(get_component_flags(host.values, "kube-proxy-arg").get("proxy-mode", ""))
     has_proxy = not is_enabled(host.shared_values or {}, "disable-kube-proxy")

@@ -8,11 +8,12 @@ from typing import TYPE_CHECKING, Final
 
 import msgspec
 
+from rke2_acceptance.cluster.queries.findings import Fix
 from rke2_acceptance.cluster.queries.known_causes import Log, list_causes
+from rke2_acceptance.common.findings.repairs import Effect
 from rke2_acceptance.operations.diagnosis.examination.reduction import Strength
 
 if TYPE_CHECKING:
-    from rke2_acceptance.cluster.queries.findings import Fix
     from rke2_acceptance.cluster.queries.known_causes import KnownCause
     from rke2_acceptance.operations.diagnosis.examination.reduction import DecisiveLine
 
@@ -59,10 +60,13 @@ class Suspicion:
     diagnose: str = ""
 
 
-def interpret_line(line: DecisiveLine, unit: str = "RKE2", *, is_in_use: bool = False) -> Suspicion:
+def interpret_line(
+    line: DecisiveLine, unit: str = "RKE2", *, is_in_use: bool = False, is_workload: bool = False
+) -> Suspicion:
     """Return the meaning of a line, and its repair, which has yet to pass `filter_repair`.
 
     `is_in_use` says that whatever the repair would delete or disable is measured to be in use.
+    `is_workload` says that the line is about an object that RKE2's settings do not define.
     """
     # The kubelet writes to RKE2's journal until it has opened its own log.
     is_from_kubelet = line.log is Log.JOURNAL and line.quote.startswith(_KUBELET_ERRORS)
@@ -80,6 +84,8 @@ def interpret_line(line: DecisiveLine, unit: str = "RKE2", *, is_in_use: bool = 
     is_file = ":" in cause.source
     report = "" if is_file else f" (as in {cause.source})"
     fix = cause.list_steps(unit, settings)
+    if is_workload and cause.workload_repair:
+        fix = (Fix(cause.workload_repair, Effect.CHANGES_ETCD),)
     return Suspicion(cause.meaning.format(program=program) + report, fix, cause.diagnose)
 
 

@@ -205,7 +205,7 @@ def _find_suspect(chain: Sequence[Step]) -> tuple[str, tuple[Fix, ...], set[Prec
         return end.suspect, end.fix, end.measured
     line = end.quotes[0].line if end.quotes else None
     if line and (line.cause or end.is_conclusive or (end.has_failed and find_general_cause(line))):
-        suspicion = interpret_line(line, is_in_use=end.is_in_use)
+        suspicion = interpret_line(line, is_in_use=end.is_in_use, is_workload=not end.is_generated)
         return suspicion.cause, suspicion.fix, end.measured
     if not end.has_failed:
         # A pod that is Ready may log errors that have nothing to do with the failure.

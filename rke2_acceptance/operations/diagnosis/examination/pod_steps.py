@@ -96,6 +96,11 @@ _ADDRESS: Final = re.compile(r"([\da-f][\da-f.:]{2,44})\]?:\d+\b")
 _VOLUME_ERROR: Final = re.compile(r"failed(mount|attachvolume|mapvolume)")
 
 
+def _is_generated_component(pod: PodSummary) -> bool:
+    """Return whether it is one of RKE2's static pods, other than etcd and the API server."""
+    return pod.owner == "Node" and bool(_GENERATED.match(pod.name))
+
+
 def examine_pod(reader: ObjectReader, name: str) -> Step | None:
     """Return what a pod's status, events and logs show, or None if it has not failed."""
     pod = reader.pods.get(name)
@@ -106,6 +111,7 @@ def examine_pod(reader: ObjectReader, name: str) -> Step | None:
         return None
     step = Step(f"pod {pod}", (workload_cause(pod.workload),), host=pod.node)
     step.is_server_pod = pod.owner == "Node" and pod.name.startswith(("etcd-", "kube-apiserver-"))
+    step.is_generated = step.is_server_pod or _is_generated_component(pod)
     if not pod.node:
         _examine_scheduling(reader, pod, step)
         return step
@@ -116,7 +122,7 @@ def examine_pod(reader: ObjectReader, name: str) -> Step | None:
     if not (step.quotes or step.suspect or step.notes):
         sources = "log and the events" if containers else "events"
         step.notes.append(f"the {sources} of {step.label} show no error")
-    if pod.owner == "Node" and _GENERATED.match(pod.name) and _FLAG_ERROR.search(step.error_text):
+    if _is_generated_component(pod) and _FLAG_ERROR.search(step.error_text):
         step.repair_note = "RKE2's static pods take their flags from the node's config.yaml."
     step.measured = measure_preconditions(reader, pod, step)
     step.is_in_use = is_chart_in_use(reader, step, pod.workload)
@@ -139,6 +145,7 @@ def examine_ready_pod(reader: ObjectReader, name: str) -> Step | None:
     if reader.find_log_refusal(pod) or is_node_silent(reader, pod.node):
         return None
     step = Step(f"pod {pod}", host=pod.node, has_failed=False)
+    step.is_generated = _is_generated_component(pod)
     for container in reader.read_containers(pod)[:_MAX_CONTAINERS]:
         _quote_log(reader, pod, container, step, None)
     step.quotes = [quote for quote in step.quotes if quote.line.strength <= Strength.ERROR]

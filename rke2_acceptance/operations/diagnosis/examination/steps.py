@@ -61,6 +61,7 @@ class Step:
         fix: The repair for that cause.
         node: Its name, if it is a node.
         is_server_pod: Whether it is the static pod of etcd or of an API server.
+        is_generated: Whether it is a static pod that RKE2 generates from its settings.
         fallback_suspect: The cause to name if neither its quotes nor its leads show one.
         repair_note: What to know before any repair of it.
         measured: The preconditions of a disruptive repair that were measured to hold.
@@ -81,6 +82,7 @@ class Step:
     fix: tuple[Fix, ...] = ()
     node: str = ""
     is_server_pod: bool = False
+    is_generated: bool = False
     fallback_suspect: str = ""
     repair_note: str = ""
     measured: set[Precondition] = field(default_factory=set)

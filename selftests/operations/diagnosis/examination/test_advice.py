@@ -111,3 +111,14 @@ def test_every_cause_has_a_source_and_complete_texts():
 )
 def test_a_repair_has_the_step_without_which_it_fails_or_does_harm(name, words):
     assert words in advise(CAUSES[name], set(Precondition))
+
+
+@pytest.mark.parametrize("name", ["container-flag", "conntrack-read-only"])
+def test_only_a_pod_that_rke2_generates_is_repaired_in_its_settings(name):
+    line = DecisiveLine(Log.POD, "", Strength.KNOWN_EXIT, CAUSES[name], 1)
+    correction, restart = interpret_line(line).fix
+    assert correction.edits
+    assert "restart RKE2" in restart
+    (step,) = interpret_line(line, is_workload=True).fix
+    assert "manifest or Helm values" in step
+    assert not step.edits

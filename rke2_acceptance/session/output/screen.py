@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Final
 import pytest
 
 from rke2_acceptance.cluster.inventory.access import API_ONLY
-from rke2_acceptance.cluster.queries.context import WARNINGS
+from rke2_acceptance.cluster.queries.context import NARROWER_CLAIM, WARNINGS
 from rke2_acceptance.cluster.queries.finding_codes import FindingCode
 from rke2_acceptance.common.findings.verdicts import Verdict
 from rke2_acceptance.common.messages.text import format_count, get_terminal_width, shorten
@@ -343,7 +343,7 @@ class Screen:
         if record.verdict is Verdict.DEFERRED:
             return to_single_line(record.summary).replace("; next: ", "; ")
         title = to_single_line(record.title or "").removesuffix(".")
-        if gate and gate.restrict_claim(cluster).short_title:
+        if gate and gate.restrict_claim(cluster).short_title and NARROWER_CLAIM not in record.facts:
             holder = ", ".join(list_vip_holders(record)) or "one node"
             title = gate.short_title.format(
                 servers=len(cluster.control_planes),

@@ -271,7 +271,7 @@ SERVICES = {"service-cidr": "10.96.0.0/24"}
         ("kube-proxy-not-replaced", {"charts": BUNDLED_CHART}, NO_PROXY, WARN),
         ("kube-proxy-not-replaced", {"charts": CHART_CONFIG}, NO_PROXY | {"cni": "calico"}, WARN),
         ("kube-proxy-not-replaced", {}, NO_PROXY | {"cni": "none"}, ""),
-        ("kube-proxy-not-replaced", {}, NO_PROXY | {"disable": "rke2-canal"}, ""),
+        ("kube-proxy-not-replaced", {}, NO_PROXY | {"disable": "rke2-cilium"}, ""),
         ("kube-proxy-not-replaced", {}, NO_PROXY | {"disable": "rke2-calico"}, WARN),
     ],
 )

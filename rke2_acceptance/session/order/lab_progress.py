@@ -28,7 +28,7 @@ def pytest_rke2_phase_starting(
     """Remember how far the lab has moved."""
     left_phases = yield
     for name in left_phases:
-        first = config.stash[_MOVE][0] if _MOVE in config.stash else Phase(name)
+        first = config.stash[_MOVE][0] if _MOVE in config.stash else Phase(name.upper())
         config.stash[_MOVE] = (first, Phase(phase.upper()))
     return left_phases
 

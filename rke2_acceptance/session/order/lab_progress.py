@@ -50,7 +50,9 @@ def describe_jump(run: RunState, first: Phase, last: Phase) -> str:
         if first.position < task.gate.phase.position < last.position
         and not (task.gate.drill or task.gate.is_declared)
     ]
-    if not find_unsatisfied(keys, run.get_verdicts(keys)):
+    # A restore invalidates earlier passes, but their phases were not skipped.
+    verdicts = {key: record.verdict for key, record in run.ledger.read().latest_records.items()}
+    if not find_unsatisfied(keys, verdicts):
         return ""
     return (
         f"this run has moved the lab from phase {first.value} to phase {last.value}, and it never "

@@ -6,6 +6,7 @@ from datetime import UTC, datetime
 import pytest
 
 from rke2_acceptance.cluster.inventory.access import ApiLogin
+from rke2_acceptance.cluster.queries.context import NARROWER_CLAIM
 from rke2_acceptance.cluster.queries.findings import Finding
 from rke2_acceptance.common.findings.verdicts import Verdict
 from rke2_acceptance.procedures.gates import get_gate
@@ -91,6 +92,19 @@ def test_a_row_without_ssh_claims_only_what_was_checked(tmp_path, check, claim, 
     title = _build_gate_record(attempt, api_only, None, tmp_path).title
     assert ". Not checked: " in title
     assert unverified not in title
+
+
+@pytest.mark.parametrize("has_passed", [True, False])
+def test_a_narrower_claim_replaces_the_title_only_of_a_pass(tmp_path, has_passed):
+    gate = get_gate("W-1")
+    facts = {NARROWER_CLAIM: "it is drained"}
+    attempt = GateAttempt(gate, None, "W-1", datetime.now(UTC), facts=facts)
+    attempt.call_completed = has_passed
+
+    record = _build_gate_record(attempt, healthy().cluster, None, tmp_path)
+
+    assert record.title == ("it is drained" if has_passed else gate.title)
+    assert record.summary.startswith("it is drained") is has_passed
 
 
 def test_a_gate_that_did_not_pass_does_not_log_the_sentence_of_a_pass(tmp_path):

@@ -4,13 +4,15 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any
 
-from rke2_acceptance.cluster.queries.findings import Finding, Fix
+from rke2_acceptance.cluster.queries.findings import NO_HINT, Finding, Fix, Hint
 from rke2_acceptance.cluster.queries.results import build_rerun_hint
 from rke2_acceptance.common.findings.repairs import Effect
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.common.messages.text import join_lines, sanitize
 
 if TYPE_CHECKING:
+    from collections.abc import Iterable
+
     from rke2_acceptance.cluster.queries.requests import HostCommand
 
 _DEFAULT_MAX_LENGTH = 200
@@ -42,11 +44,20 @@ class TransportError(InconclusiveError):
     The constructor takes the parts of a `Finding`.
     """
 
-    def __init__(self, observed: str, *details: str, **finding_fields: Any) -> None:
-        if isinstance(hint := finding_fields.get("hint"), Fix):
+    def __init__(
+        self,
+        observed: str,
+        *details: str,
+        hint: Hint = NO_HINT,
+        fix: Iterable[Fix] = (),
+        **finding_fields: Any,
+    ) -> None:
+        if isinstance(hint, Fix):
             # It only repairs the suite's way to the cluster, which a restore needs too.
-            finding_fields["hint"] = Fix(hint, Effect.HARMLESS)
-        self.finding = Finding(observed, details=filter(None, details), **finding_fields)
+            hint = Fix(hint, Effect.HARMLESS)
+        self.finding = Finding(
+            observed, details=filter(None, details), hint=hint, fix=fix, **finding_fields
+        )
         super().__init__(self.finding)
 
     def copy(self) -> TransportError:
@@ -152,7 +163,7 @@ def build_error_finding(error: Exception | str, where: str, cause: str = "") -> 
 
 
 def build_command_error(
-    request: HostCommand, problem: str, *details: str, hint: str = ""
+    request: HostCommand, problem: str, *details: str, hint: Hint = NO_HINT
 ) -> TransportError:
     """Return an error that names the host and the problem, with the command as a detail.
 

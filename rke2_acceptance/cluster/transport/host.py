@@ -11,7 +11,7 @@ from testinfra.modules.file import GNUFile
 from testinfra.modules.service import SystemdService
 from testinfra.modules.socket import LinuxSocketSS
 
-from rke2_acceptance.cluster.queries.findings import Finding, Fix
+from rke2_acceptance.cluster.queries.findings import NO_HINT, Finding, Fix
 from rke2_acceptance.cluster.queries.host.files import read_file_stat
 from rke2_acceptance.cluster.queries.requests import WORKSTATION, HostCommand
 from rke2_acceptance.cluster.transport.backend import BastionBackend
@@ -65,7 +65,7 @@ def _unexpected_exit_error(result: CommandResult) -> TransportError:
     """Return the exception for a command whose exit code means neither yes nor no."""
     stderr = result.stderr_bytes.decode(errors="replace").strip()
     denied = "denied" in stderr or "not permitted" in stderr
-    hint = Fix("run it inside `with host.sudo():`") if denied else ""
+    hint = Fix("run it inside `with host.sudo():`") if denied else NO_HINT
     request = HostCommand(result.backend.hostname, result.command.decode(), 0, is_from_test=True)
     error = build_command_error(
         request, f"exited with status {result.rc}", to_printable_line(stderr), hint=hint

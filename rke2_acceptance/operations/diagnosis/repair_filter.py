@@ -8,7 +8,7 @@ from functools import cache
 from typing import TYPE_CHECKING, Final, TypeAlias, cast
 
 from rke2_acceptance.cluster.queries.finding_catalog import list_further_steps, list_repair_steps
-from rke2_acceptance.cluster.queries.findings import Diagnose, Fix, Level, reword
+from rke2_acceptance.cluster.queries.findings import Diagnose, Fix, Level, as_fix, reword
 from rke2_acceptance.cluster.queries.kube.lists import get_nodes, get_pods
 from rke2_acceptance.cluster.queries.query import run_query
 from rke2_acceptance.cluster.queries.results import ParseError, Unknown
@@ -90,14 +90,14 @@ class Situation:
     is_etcd_split: bool = False
 
 
-def filter_repair(steps: Iterable[str], situation: Situation) -> tuple[Fix, ...]:
+def filter_repair(steps: Iterable[Fix], situation: Situation) -> tuple[Fix, ...]:
     """Return the steps that may be printed, and what to do instead of the first that may not.
 
     A step can depend on those before it, so only harmless ones follow a step that is withheld.
     """
     printed: list[Fix] = []
     replacement: tuple[str, ...] = ()
-    for step in _apply_premises(map(_as_fix, steps), situation.premises):
+    for step in _apply_premises(map(as_fix, steps), situation.premises):
         objection = _find_objection(step, situation)
         if not objection and (not replacement or step.effects == _HARMLESS):
             printed.append(step)
@@ -114,12 +114,7 @@ def _apply_premises(steps: Iterable[Fix], premises: Mapping[Premise, bool]) -> I
             yield step
         elif premises[step.premise]:
             clause = reword(step, step.removeprefix(step.premise.condition))
-            yield _as_fix(reword(step, clause[:1].upper() + clause[1:]))
-
-
-def _as_fix(step: str) -> Fix:
-    """Return the step with its declarations. A plain string has none."""
-    return step if isinstance(step, Fix) else Fix(step)
+            yield reword(step, clause[:1].upper() + clause[1:])
 
 
 def _find_objection(step: Fix, situation: Situation) -> tuple[str, ...]:
@@ -214,7 +209,7 @@ def filter_findings(
         # A hint without a label is stored with the steps that only read, but it may be a repair.
         is_labelled = bool(finding.fix) or isinstance(finding.hint, Diagnose)
         unlabelled = () if is_labelled else finding.diagnose
-        steps = tuple(map(_as_fix, (*unlabelled, *list_repair_steps(finding))))
+        steps = tuple(map(as_fix, (*unlabelled, *list_repair_steps(finding))))
         names = finding.where.split(", ")
         nodes = tuple(nodes_by_name[name] for name in names if name in nodes_by_name)
         premises: dict[Premise, bool] = {}

@@ -6,7 +6,7 @@ default_logs: [message]
 keepalived-check-times-out:
   match: ['vrrp_script\S+ timed.out', 'track script \S+ is (being timed out|already running)']
   meaning: keepalived's check script takes longer than it may, and the server gives up the VIP whenever that happens `fall` times in a row
-  repair: Time the script on that server. If the API is slow, look at the server's load and at etcd's disk. If the script normally needs that long, raise `timeout` in the `vrrp_script` block, up to its `interval`. Change it where keepalived.conf is managed, and keep the check.
+  repair: Time the script on the server that has logged this. If the API is slow, look at the server's load and at etcd's disk. If the script normally needs that long, raise `timeout` in the `vrrp_script` block, up to its `interval`. Change it where keepalived.conf is managed, and keep the check.
   effects: [harmless]
   source: acassen/keepalived:keepalived/vrrp/vrrp_scheduler.c
 keepalived-check-disabled:
@@ -17,7 +17,7 @@ keepalived-check-disabled:
   source: acassen/keepalived:lib/notify.c
 keepalived-check-fails:
   match: ['vrrp_script\S+ failed']
-  meaning: keepalived's check script fails on that server, which therefore gives up the VIP
-  repair: Run the script on that server as keepalived's `script_user`. If it is right that the API is not ready, repair the API. Otherwise correct the script where it is managed, and keep the check.
+  meaning: keepalived's check script fails, so its server gives up the VIP
+  repair: Run the script as keepalived's `script_user` on the server that has logged this. If it is right that the API is not ready, repair the API. Otherwise correct the script where it is managed, and keep the check.
   effects: [harmless]
   source: acassen/keepalived:keepalived/vrrp/vrrp_scheduler.c

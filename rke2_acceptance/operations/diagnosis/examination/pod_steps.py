@@ -170,8 +170,8 @@ def _defer_to_crashing_pod(reader: ObjectReader, pod: PodSummary, step: Step) ->
     if missing:
         step.suspect = f"{missing}, and the failing pod {crashing} may be what creates it"
         repair = (
-            "Repair that pod first. If the object is still missing then, repair whatever should "
-            "create it, or correct the reference."
+            f"Repair pod {crashing} first. If the object is still missing then, repair whatever "
+            "should create it, or correct the reference."
         )
         step.fix = (Fix(repair, Effect.CHANGES_ETCD),)
 

@@ -457,7 +457,7 @@ def test_a_waiting_pod_follows_a_crashing_pod_of_its_namespace(run_health, names
         checks=["H17"],
     )
     assert "not found" in cards[1 if is_deferred else 0]
-    assert ("Repair that pod first" in str(cards)) is is_deferred
+    assert ("/store first" in str(cards)) is is_deferred
     assert ("Create it" in str(cards)) is not is_deferred
 
 

@@ -109,6 +109,8 @@ def test_a_jump_of_the_lab_and_an_ignored_marker_get_notes(with_plugin, tmp_path
     assert "marker on C.1 has no effect" in result.text
     assert "a gate of your own to the preceding phase, B" in result.text
     assert "moved the lab from phase 0 to phase C" in result.text
+    later = suite("--lab", f"--reports={tmp_path}", "--gate=E.2")
+    assert "moved the lab from phase C to phase E" in later.text
 
 
 def test_the_package_runs_as_the_command_beside_a_file_with_the_name_of_a_module(tmp_path):

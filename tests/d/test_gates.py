@@ -1,5 +1,8 @@
 """Phase D, workers join: read-only gates (runbook, "Phase D")."""
 
+# `make docs` generates the comment above each test from
+# rke2_acceptance/procedures/runbook/tables/phase_d.py. Phase D also waits for phase E.
+
 from __future__ import annotations
 
 from typing import TYPE_CHECKING
@@ -56,6 +59,7 @@ def _assert_agent_is_stable(
     record("observed", [f"{node.name} is registered.", describe_unit(units.rke2(node), node)])
 
 
+# Mode: read-only. It runs once for each worker. A failure can be accepted.
 @gate(
     "D.1",
     claim="the worker is registered with its inventory name and address, and its agent is active",
@@ -75,6 +79,7 @@ def test_a_worker_is_registered_under_its_own_name(
         assert agent.is_running, "rke2-agent is not active, expected running"
 
 
+# Mode: read-only. A failure can be accepted.
 @gate("D.2", claim="exactly the inventory's workers carry the worker label")
 def test_exactly_the_workers_carry_the_platform_label(
     kube: ApiClient, cluster: Cluster, record: Record
@@ -86,6 +91,7 @@ def test_exactly_the_workers_carry_the_platform_label(
     assert_only_workers_are_labelled(kube, cluster, record)
 
 
+# Mode: read-only. A failure can be accepted.
 @gate("D.3", claim="each server has the control-plane taint with NoSchedule")
 @soft_checks()
 def test_the_control_planes_have_their_taint(
@@ -119,6 +125,7 @@ def test_the_control_planes_have_their_taint(
     record("observed", describe_taints(taints))
 
 
+# Mode: read-only. It runs once for each worker. A failure can be accepted.
 @gate("D.4", claim="the worker's kubelet.kubeconfig is owned by root and has mode 0600")
 def test_the_kubelets_kubeconfig_is_private(host: Host, node: Node, record: Record) -> None:
     """Runbook D: /var/lib/rancher/rke2/agent/kubelet.kubeconfig on each worker; handbook: 600 root.
@@ -141,6 +148,8 @@ def test_the_kubelets_kubeconfig_is_private(host: Host, node: Node, record: Reco
     record("observed", f"{file.path} belongs to {owner} and has mode {mode:o}.")
 
 
+# Claim: the worker has become Ready and stays Ready.
+# Mode: read-only. It runs once for each worker. A failure can be accepted.
 @gate("D.5")
 def test_a_worker_becomes_ready_and_stays_so(
     node_heartbeat: NodeHeartbeat, cluster: Cluster, node: Node, wait: Wait, record: Record
@@ -167,6 +176,7 @@ def test_a_worker_becomes_ready_and_stays_so(
     )
 
 
+# Mode: read-only. It runs once for each worker. A failure can be accepted.
 @gate("D.6", claim="no taint is left on the worker")
 @retry(assert_once_node_is_ready, until="{node.name} has no taint")
 def test_no_taint_is_left_on_a_worker(kube: ApiClient, node: Node, record: Record) -> None:

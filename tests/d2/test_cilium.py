@@ -1,5 +1,8 @@
 """Phase D2, full validation: Cilium and Hubble (runbook, "D2 full Cilium acceptance")."""
 
+# `make docs` generates the comment above each test from
+# rke2_acceptance/procedures/runbook/tables/phase_d2.py. Phase D2 also waits for phase D.
+
 from __future__ import annotations
 
 from typing import TYPE_CHECKING
@@ -42,6 +45,8 @@ if TYPE_CHECKING:
     from rke2_acceptance.session.run import Run
 
 
+# Claim: `cilium status` reports no errors or warnings, and an agent on every node.
+# Mode: read-only. A failure can be accepted.
 @gate("D2.status")
 @retry(
     assert_after_cilium_starts,
@@ -76,6 +81,8 @@ def test_cilium_status_is_good_on_every_node(
     require_no_findings(findings)
 
 
+# Claim: the connectivity test passes: to pods on other nodes, to services, and to external hosts.
+# Mode: creates temporary objects. A failure can be accepted.
 @gate("D2.connectivity")
 def test_pods_reach_pods_services_and_the_world(
     sandbox: Sandbox, follow: StreamCommand, record: Record, run: Run
@@ -119,6 +126,8 @@ def _assert_flow_count_grows(hubble: Hubble, cluster: Cluster, wait: Wait, recor
     )
 
 
+# Claim: hubble-relay is connected to every node, and its flow count is increasing.
+# Mode: read-only. A failure can be accepted.
 @gate("D2.hubble")
 @retry(
     assert_after_cilium_starts,
@@ -138,6 +147,8 @@ def test_hubble_relay_hears_every_node(
     check_softly(hubble_checks.check_relay_node_count, status, nodes.via_api(), cluster)
 
 
+# Claim: Hubble shows real flows with identities and verdicts.
+# Mode: read-only. A failure can be accepted.
 @gate("D2.flows")
 @retry(assert_after_cilium_starts, until="Hubble shows flows")
 def test_hubble_shows_real_flows(hubble: Hubble, nodes: Nodes, record: Record) -> None:

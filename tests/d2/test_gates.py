@@ -1,5 +1,8 @@
 """Phase D2, full validation: nodes, components, CiliumNodes (runbook, "Phase D2")."""
 
+# `make docs` generates the comment above each test from
+# rke2_acceptance/procedures/runbook/tables/phase_d2.py. Phase D2 also waits for phase D.
+
 from __future__ import annotations
 
 from typing import TYPE_CHECKING
@@ -62,6 +65,8 @@ if TYPE_CHECKING:
     from rke2_acceptance.components.nodes.readiness import NodeHeartbeat
 
 
+# Claim: exactly the inventory's nodes are registered, and all are Ready and stay Ready.
+# Mode: read-only. A failure can be accepted.
 @gate("D2.nodes")
 def test_all_nodes_are_ready_and_stay_so(
     *,
@@ -103,6 +108,7 @@ def test_all_nodes_are_ready_and_stay_so(
     )
 
 
+# Mode: read-only. A failure can be accepted.
 @gate("D2.labels", claim="only the workers have the worker label, with its exact value")
 def test_exactly_three_workers_carry_the_exact_label(
     kube: ApiClient, cluster: Cluster, record: Record
@@ -114,6 +120,7 @@ def test_exactly_three_workers_carry_the_exact_label(
     assert_only_workers_are_labelled(kube, cluster, record)
 
 
+# Mode: read-only. A failure can be accepted.
 @gate("D2.coredns", claim="CoreDNS is Running and Ready")
 @retry(
     assert_after_restart,
@@ -138,6 +145,7 @@ def test_coredns_runs(kube: ApiClient, record: Record) -> None:
     record("observed", describe_ready_pods(pods, "CoreDNS"))
 
 
+# Mode: read-only. A failure can be accepted.
 @gate("D2.autoscaler", claim="the CoreDNS autoscaler is Running and Ready")
 @retry(
     assert_after_restart,
@@ -164,6 +172,7 @@ def test_the_coredns_autoscaler_runs(kube: ApiClient, record: Record) -> None:
     record("observed", describe_ready_pods(pods, "CoreDNS autoscaler"))
 
 
+# Mode: read-only. A failure can be accepted.
 @gate("D2.metrics", claim="metrics-server is Running and Ready")
 @retry(
     assert_after_restart,
@@ -188,6 +197,7 @@ def test_metrics_server_runs(kube: ApiClient, record: Record) -> None:
     record("observed", describe_ready_pods(pods, "metrics-server"))
 
 
+# Mode: read-only. A failure can be accepted.
 @gate("D2.operator", claim="at least two Cilium operators are Running and Ready")
 @retry(
     assert_after_restart,
@@ -219,6 +229,7 @@ def test_two_cilium_operators_run(kube: ApiClient, cluster: Cluster, record: Rec
     record("observed", describe_ready_pods(pods, "Cilium operator"))
 
 
+# Mode: read-only. A failure can be accepted.
 @gate("D2.relay", claim="Hubble relay is Running and Ready")
 @retry(
     assert_after_restart,
@@ -243,6 +254,7 @@ def test_hubble_relay_runs(kube: ApiClient, record: Record) -> None:
     record("observed", describe_ready_pods(pods, "Hubble relay"))
 
 
+# Mode: read-only. A failure can be accepted.
 @gate("D2.agents", claim="exactly one Cilium agent is Running and Ready on each node")
 @retry(
     assert_after_restart,
@@ -271,6 +283,7 @@ def test_one_cilium_agent_runs_on_each_node(
     record("observed", describe_ready_pods(pods, "Cilium agent"))
 
 
+# Mode: read-only. A failure can be accepted.
 @gate("D2.kube-proxy", claim="exactly one kube-proxy is Running and Ready on each node")
 @retry(
     assert_after_restart,
@@ -298,6 +311,8 @@ def test_one_kube_proxy_runs_on_each_node(
     record("observed", describe_ready_pods(pods, "kube-proxy"))
 
 
+# Claim: each node has one CiliumNode with a separate pod CIDR inside the pod network.
+# Mode: read-only. A failure can be accepted.
 @gate("D2.ciliumnodes")
 @retry(assert_after_restart, until="each node has its CiliumNode")
 def test_each_node_has_one_ciliumnode_with_addresses_of_its_own(

@@ -1,5 +1,8 @@
 """Phase D2, full validation: the gates that run temporary pods (runbook, D2)."""
 
+# `make docs` generates the comment above each test from
+# rke2_acceptance/procedures/runbook/tables/phase_d2.py. Phase D2 also waits for phase D.
+
 from __future__ import annotations
 
 from typing import TYPE_CHECKING
@@ -26,6 +29,8 @@ if TYPE_CHECKING:
     from rke2_acceptance.components.pods.dns import Dns
 
 
+# Claim: the kubernetes service's FQDN resolves from a pod to an address in the service CIDR.
+# Mode: creates temporary objects. A failure can be accepted.
 @gate("D2.dns")
 def test_the_kubernetes_service_resolves_from_a_pod(
     sandbox: Sandbox, dns: Dns, cluster: Cluster, record: Record
@@ -43,6 +48,8 @@ def test_the_kubernetes_service_resolves_from_a_pod(
     record("observed", f"In a dnsutils pod, {lookup.name} resolved to {addresses}.")
 
 
+# Claim: the kubernetes service's FQDN resolves from busybox to an address in the service CIDR.
+# Mode: creates temporary objects. A failure can be accepted.
 @gate("D2.dns-utils")
 def test_the_kubernetes_service_resolves_from_busybox(
     sandbox: Sandbox, dns: Dns, cluster: Cluster, record: Record
@@ -62,6 +69,8 @@ def test_the_kubernetes_service_resolves_from_busybox(
     record("observed", f"In a busybox pod, {lookup.name} resolved to {addresses}.")
 
 
+# Claim: pods with and without the platform node selector are scheduled on platform workers.
+# Mode: creates temporary objects. A failure can be accepted.
 @gate("D2.sched")
 def test_pods_land_on_platform_workers(sandbox: Sandbox, cluster: Cluster, record: Record) -> None:
     """Runbook D2: a pod with nodeSelector `wetopi.io/role=platform` lands on a platform worker.
@@ -80,6 +89,8 @@ def test_pods_land_on_platform_workers(sandbox: Sandbox, cluster: Cluster, recor
     record("observed", f"The two test pods were scheduled on {join_words(nodes)}.")
 
 
+# Claim: a default-deny NetworkPolicy blocks a request that succeeded without the policy.
+# Mode: creates temporary objects. A failure can be accepted.
 @gate("D2.netpol")
 def test_a_default_deny_policy_drops_the_probe(sandbox: Sandbox, record: Record) -> None:
     """Runbook D2: under default-deny `wget -qO- --timeout=5 http://web` MUST fail (dropped).

@@ -1,5 +1,8 @@
 """Phase E, Cilium install: read-only gates (runbook, "Validation gate E" and 0 item 9)."""
 
+# `make docs` generates the comment above each test from
+# rke2_acceptance/procedures/runbook/tables/phase_e.py. Phase E also waits for phase F6.
+
 from __future__ import annotations
 
 from datetime import UTC
@@ -99,6 +102,7 @@ if TYPE_CHECKING:
     from rke2_acceptance.session.run import Run
 
 
+# Mode: read-only. A failure can be accepted.
 @gate(
     "E.0", claim="the bastion is provisioned: checkout, tools, inventory and a current kubeconfig"
 )
@@ -147,6 +151,9 @@ def test_the_bastion_is_provisioned(
     )
 
 
+# Claim: kube-proxy ran on each server before Cilium, and no other CNI is installed.
+# Mode: read-only. What it cannot measure needs --attest.
+# After: E.0. A failure can be accepted.
 @gate("E.1")
 @retry(assert_after_cilium_starts, until="kube-proxy runs")
 def test_nothing_but_kube_proxy_came_before_cilium(
@@ -179,6 +186,9 @@ def test_nothing_but_kube_proxy_came_before_cilium(
     )
 
 
+# Claim: `cilium status` reports no errors or warnings, Hubble enabled, and an agent on each node.
+# Mode: read-only.
+# After: E.0. A failure can be accepted.
 @gate("E.2")
 @retry(assert_after_cilium_starts, until="`cilium status` is healthy")
 def test_cilium_status_is_good(
@@ -201,6 +211,8 @@ def test_cilium_status_is_good(
     require_no_findings(check_one_ready_pod_per_node(pod_list, CILIUM_AGENT, joined))
 
 
+# Mode: read-only.
+# After: E.0. A failure can be accepted.
 @gate(
     "E.3",
     claim=(
@@ -239,6 +251,8 @@ def test_an_agent_serves_each_control_plane(
     record("observed", describe_ready_pods(pods, "Cilium agent"))
 
 
+# Mode: read-only.
+# After: E.0. A failure can be accepted.
 @gate("E.4", claim="the Cilium operator is Running and Ready")
 @retry(
     assert_after_cilium_starts,
@@ -264,6 +278,9 @@ def test_the_operator_runs(kube: ApiClient, record: Record) -> None:
     record("observed", describe_ready_pods(pods, "Cilium operator"))
 
 
+# Claim: the node LAN allows Cilium's traffic between all nodes: TCP 4244 and the VXLAN tunnel.
+# Mode: read-only.
+# After: E.0. A failure can be accepted.
 @gate("E.5")
 def test_the_node_lan_lets_cilium_through(
     cilium_lan: CiliumLan, cluster: Cluster, wait: Wait, record: Record
@@ -287,6 +304,10 @@ def test_the_node_lan_lets_cilium_through(
     record("observed", observed)
 
 
+# Claim: Cilium manages every pod on the pod network, each with a unique address in its node's pod
+# CIDR.
+# Mode: read-only.
+# After: E.0. A failure can be accepted.
 @gate("E.6")
 @retry(assert_after_cilium_starts, until="each pod has its CiliumEndpoint")
 def test_each_pod_has_its_endpoint(
@@ -313,6 +334,10 @@ def test_each_pod_has_its_endpoint(
     require_no_findings(check_pods_have_endpoints(pod_network, cluster))
 
 
+# Claim: Cilium has the pinned chart, VXLAN, Hubble and no pool outside the pod network, and does
+# not replace kube-proxy.
+# Mode: read-only.
+# After: E.0. A failure can be accepted.
 @gate("E.7")
 def test_cilium_is_installed_as_designed(
     *,

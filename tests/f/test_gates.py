@@ -1,5 +1,8 @@
 """Phase F, the gateway's interface in the Ceph network (runbook, F0 and F1)."""
 
+# `make docs` generates the comment above each test from
+# rke2_acceptance/procedures/runbook/tables/phase_f.py. Phase F also waits for phase W.
+
 from __future__ import annotations
 
 import time
@@ -71,6 +74,9 @@ if TYPE_CHECKING:
     from rke2_acceptance.session.run import Run
 
 
+# Claim: the saved OpenTofu plan gives the gateway exactly one more NIC, and changes no other
+# resource.
+# Mode: read-only. A failure can be accepted.
 @gate("F0.plan")
 def test_the_plan_adds_one_nic(
     *, tofu: TofuPlans, cluster: Cluster, fact: Fact, record: Record, checkouts: Checkouts, run: Run
@@ -132,6 +138,9 @@ def _is_plan_retired(run: Run, applied: Mapping[str, object]) -> bool:
     return is_last_passed_plan(run.ledger.read(), "F0.plan", applied.get("sha256"), run.identity)
 
 
+# Claim: a person reviewed the plan, identified by its SHA-256, and applied it.
+# Mode: a person signs off with --attest.
+# After: F0.plan. A failure can be accepted.
 @gate("F0.apply")
 def test_the_plan_was_applied(statement: Statement, fact: Fact, record: Record) -> None:
     """Runbook F0: a human explicitly reviews the plan and runs the apply; evidence in the log.
@@ -143,6 +152,8 @@ def test_the_plan_was_applied(statement: Statement, fact: Fact, record: Record) 
     require_attested_plan_digest(statement(), checked_plan)
 
 
+# Claim: the gateway's address in the Ceph network is allocated, and no other host uses it.
+# Mode: a person signs off with --attest. A failure can be accepted.
 @gate("F1.a")
 def test_the_address_is_allocated(
     *,
@@ -203,6 +214,8 @@ def _check_address_unclaimed(
     return check_no_address_conflict(claimants.replies(address))
 
 
+# Claim: the Ceph side has a return route to the node LAN, and that route has an owner.
+# Mode: a person signs off with --attest. A failure can be accepted.
 @gate("F1.b")
 def test_the_return_route_has_an_owner(
     statement: Statement,
@@ -225,6 +238,8 @@ def test_the_return_route_has_an_owner(
     _record_routing_order(ceph_routing, recorded_facts, record)
 
 
+# Claim: the gateway does NAT on its WAN interface, and never for the nodes' traffic to Ceph.
+# Mode: read-only. A failure can be accepted.
 @gate("F1.nat")
 def test_addresses_are_changed_towards_the_wan_only(
     *,
@@ -248,6 +263,8 @@ def test_addresses_are_changed_towards_the_wan_only(
     )
 
 
+# Claim: no network overlaps the Ceph network, and every node routes to it through the gateway.
+# Mode: read-only. A failure can be accepted.
 @gate("F1.f")
 def test_no_network_overlaps_cephs(
     routes: Routes,
@@ -271,6 +288,9 @@ def test_no_network_overlaps_cephs(
     )
 
 
+# Claim: the gateway's firewall accepts traffic to the Ceph network and the return traffic.
+# Mode: read-only.
+# After: F0.apply. A failure can be accepted.
 @gate("F1.c")
 def test_the_gateway_forwards_both_ways(
     *,
@@ -300,6 +320,9 @@ def test_the_gateway_forwards_both_ways(
     )
 
 
+# Claim: the gateway's reverse-path filter drops none of the nodes' pings to the monitors.
+# Mode: read-only.
+# After: F0.apply. A failure can be accepted.
 @gate("F1.d")
 def test_the_reverse_path_filter_drops_nothing(
     *,
@@ -326,6 +349,10 @@ def test_the_reverse_path_filter_drops_nothing(
     )
 
 
+# Claim: 1500-byte packets reach every monitor unfragmented, and larger ones are rejected as too
+# long.
+# Mode: read-only.
+# After: F0.apply. A failure can be accepted.
 @gate("F1.e")
 def test_the_mtu_is_1500(
     *,
@@ -349,6 +376,9 @@ def test_the_mtu_is_1500(
     )
 
 
+# Claim: the gateway has a connected route into the Ceph network, from the allocated address.
+# Mode: read-only.
+# After: F0.apply. A failure can be accepted.
 @gate("F1.gw")
 def test_the_gateway_is_connected(
     *,
@@ -375,6 +405,9 @@ def test_the_gateway_is_connected(
     )
 
 
+# Claim: every node pings every monitor without packet loss.
+# Mode: read-only.
+# After: F0.apply. A failure can be accepted.
 @gate("F1.ping")
 def test_every_node_pings_every_monitor(
     *,
@@ -395,6 +428,9 @@ def test_every_node_pings_every_monitor(
     record("observed", f"Every ping {_describe_paths(cluster)} was answered.")
 
 
+# Claim: the gateway is the only hop between every node and every monitor.
+# Mode: read-only.
+# After: F0.apply. A failure can be accepted.
 @gate("F1.trace")
 def test_only_the_gateway_is_between(
     *,
@@ -422,6 +458,9 @@ def test_only_the_gateway_is_between(
     record("observed", f"The gateway was the {position} hop {paths}.")
 
 
+# Claim: every monitor's port 3300 (msgr2) accepts connections from every node.
+# Mode: read-only.
+# After: F0.apply. A failure can be accepted.
 @gate("F1.3300")
 def test_msgr2_is_open(
     *,
@@ -442,6 +481,9 @@ def test_msgr2_is_open(
     record("observed", f"Port 3300 accepted every connection {_describe_paths(cluster)}.")
 
 
+# Claim: every monitor's port 6789 (msgr1) accepts connections from every node.
+# Mode: read-only.
+# After: F0.apply. A failure can be accepted.
 @gate("F1.6789")
 def test_msgr1_is_open(
     *,

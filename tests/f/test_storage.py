@@ -1,5 +1,8 @@
 """Phase F2, the CSI driver: encryption gate and installation (runbook, F2)."""
 
+# `make docs` generates the comment above each test from
+# rke2_acceptance/procedures/runbook/tables/phase_f2.py. Phase F also waits for phase W.
+
 from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any
@@ -82,6 +85,10 @@ if TYPE_CHECKING:
     from rke2_acceptance.session.run import Run
 
 
+# Claim: every server reports that Secrets are encrypted before the Ceph Secret is created.
+# Mode: read-only. What it cannot measure needs --attest.
+# After: F1.a, F1.b, F1.nat, F1.f, F1.c, F1.d, F1.e, F1.gw, F1.ping, F1.trace, F1.3300 and F1.6789.
+# A failure cannot be accepted.
 @gate("F2.enc-i")
 def test_secrets_are_encrypted_before_the_ceph_secret_is_made(
     *,
@@ -114,6 +121,9 @@ def test_secrets_are_encrypted_before_the_ceph_secret_is_made(
     record("observed", describe_encryption(cluster))
 
 
+# Claim: etcd stores the Ceph Secret encrypted.
+# Mode: read-only. It can order a CLEANUP STOP.
+# After: F2.enc-i. A failure cannot be accepted.
 @gate("F2.enc-ii")
 def test_etcd_keeps_the_ceph_secret_encrypted(cleanup: CredentialCleanup, record: Record) -> None:
     """Runbook F2: `etcdctl get /registry/secrets/kube-system/csi-rbd-secret` shows ciphertext.
@@ -127,6 +137,10 @@ def test_etcd_keeps_the_ceph_secret_encrypted(cleanup: CredentialCleanup, record
     )
 
 
+# Claim: the CSI settings have no placeholder left, the Ceph user is not admin, and a person has
+# confirmed the clusterID and the pool.
+# Mode: read-only. It also needs --attest.
+# After: F2.enc-i. A failure can be accepted.
 @gate("F2.pre")
 def test_the_driver_may_be_installed_with_what_there_is(
     ceph_settings: CephSettings,
@@ -173,6 +187,8 @@ def test_the_driver_may_be_installed_with_what_there_is(
     require_attested_fsid_and_pool(statement(), config, cluster)
 
 
+# Mode: read-only.
+# After: F2.enc-i and F2.enc-ii. A failure can be accepted.
 @gate("F2.pods", claim="the CSI provisioner runs, and every worker runs one CSI node plugin")
 @retry(
     assert_after_csi_starts,
@@ -217,6 +233,8 @@ def test_the_csi_driver_runs(
     record("observed", describe_ready_pods(pods, "Ceph CSI"))
 
 
+# Mode: read-only.
+# After: F2.enc-i and F2.enc-ii. A failure can be accepted.
 @gate(
     "F2.class",
     claim="the StorageClass provisions RBD images in the pool, and allows volume expansion",

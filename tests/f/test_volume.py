@@ -1,5 +1,8 @@
 """Phase F2, the CSI driver: the lifecycle of one volume (runbook, F2, PVC acceptance)."""
 
+# `make docs` generates the comment above each test from
+# rke2_acceptance/procedures/runbook/tables/phase_f2.py. Phase F also waits for phase W.
+
 from __future__ import annotations
 
 from typing import TYPE_CHECKING
@@ -15,6 +18,9 @@ if TYPE_CHECKING:
     from ..helpers import Record, Statement
 
 
+# Claim: a PVC is Bound within a minute.
+# Mode: creates temporary objects.
+# After: F2.enc-i, F2.enc-ii, F2.pods and F2.class. A failure cannot be accepted.
 @gate("F2.bound")
 def test_a_claim_is_bound_in_time(volume: VolumeLifecycle, record: Record) -> None:
     """Runbook F2: `kubectl get pvc ceph-rbd-test -w` → Bound within ~1 min.
@@ -31,6 +37,9 @@ def test_a_claim_is_bound_in_time(volume: VolumeLifecycle, record: Record) -> No
     )
 
 
+# Claim: a pod mounts the volume and writes to it.
+# Mode: creates temporary objects.
+# After: F2.enc-i, F2.enc-ii and F2.bound. A failure cannot be accepted.
 @gate("F2.b")
 def test_a_pod_mounts_the_volume_and_writes_to_it(volume: VolumeLifecycle, record: Record) -> None:
     """Runbook F2 (b): inside: date > /mnt/data/marker.txt && cat /mnt/data/marker.txt.
@@ -45,6 +54,9 @@ def test_a_pod_mounts_the_volume_and_writes_to_it(volume: VolumeLifecycle, recor
     )
 
 
+# Claim: a new pod can read the data that the previous pod wrote.
+# Mode: creates temporary objects.
+# After: F2.enc-i, F2.enc-ii and F2.b. A failure cannot be accepted.
 @gate("F2.c")
 def test_the_marker_survives_the_pod(volume: VolumeLifecycle, record: Record) -> None:
     """Runbook F2 (c): delete the pod, run it again: the same marker is still readable.
@@ -58,6 +70,9 @@ def test_the_marker_survives_the_pod(volume: VolumeLifecycle, record: Record) ->
     )
 
 
+# Claim: after the PVC is deleted, its image is gone from the pool and from the pool's trash.
+# Mode: creates temporary objects. What it cannot measure needs --attest.
+# After: F2.enc-i, F2.enc-ii and F2.c. A failure can be accepted.
 @gate("F2.d")
 def test_the_image_goes_with_its_claim(
     volume: VolumeLifecycle, record: Record, statement: Statement
@@ -78,6 +93,9 @@ def test_the_image_goes_with_its_claim(
     )
 
 
+# Claim: every error that the CSI driver logged for this volume was followed by a success.
+# Mode: creates temporary objects.
+# After: F2.enc-i, F2.enc-ii, F2.c and F2.d. A failure can be accepted.
 @gate("F2.e")
 def test_the_driver_left_no_error_without_a_success(
     volume: VolumeLifecycle, record: Record

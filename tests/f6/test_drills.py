@@ -1,5 +1,8 @@
 """Phase F6, the snapshot, outage and restore gates, which need authorization (runbook, F6)."""
 
+# `make docs` generates the comment above each test from
+# rke2_acceptance/procedures/runbook/tables/f6.py. Phase F6 also waits for phase C.
+
 from __future__ import annotations
 
 from typing import TYPE_CHECKING
@@ -25,6 +28,9 @@ if TYPE_CHECKING:
     from ..helpers import Record
 
 
+# Claim: a snapshot is saved and copied out of cp01's failure domain.
+# Mode: prepares a drill. It needs --authorize.
+# After: P1. A failure cannot be accepted.
 @gate("P2")
 def test_a_snapshot_is_saved_and_copied_off_cp01(
     drill_context: DrillContext, copier: Copier, memory: RestoreState, record: Record
@@ -43,6 +49,9 @@ def test_a_snapshot_is_saved_and_copied_off_cp01(
     )
 
 
+# Claim: the snapshot is intact, the saved token decrypts it, and its copy has the same SHA-256.
+# Mode: prepares a drill. It needs --authorize.
+# After: P2. A failure cannot be accepted.
 @gate("P3")
 def test_both_copies_have_the_same_sha256(
     drill_context: DrillContext, snapshot: Snapshot, record: Record
@@ -62,6 +71,8 @@ def test_both_copies_have_the_same_sha256(
     record("observed", [*digests, "The database is intact, and the saved token opens it."])
 
 
+# Claim: a named person authorizes the API downtime.
+# Mode: prepares a drill. It needs --authorize. A failure cannot be accepted.
 @gate("P4")
 def test_a_named_human_authorizes_the_downtime(drill_context: DrillContext, record: Record) -> None:
     """Runbook P4: name, date, scope and window recorded before the first stop of F6-3.
@@ -72,6 +83,9 @@ def test_a_named_human_authorizes_the_downtime(drill_context: DrillContext, reco
     record("authorization", drill_context.authorization.to_log_fields())
 
 
+# Claim: the API stays available through the VIP while one server is down.
+# Drill: stops one server. It needs --authorize.
+# After: P1, P2, P3 and P4. A failure cannot be accepted.
 @gate("F6-2")
 def test_one_control_plane_fails_and_the_api_survives(
     drill_context: DrillContext,
@@ -90,6 +104,9 @@ def test_one_control_plane_fails_and_the_api_survives(
     run_drill(ControlPlaneOutage(drill_context, cluster.control_planes[1].name), watch)
 
 
+# Claim: the snapshot is restored, and the restored cluster is healthy.
+# Drill: takes the API down and resets etcd. It needs --authorize.
+# After: P1, P2, P3, P4 and F6-2. A failure cannot be accepted.
 @gate("F6-3")
 def test_the_snapshot_is_really_restored(
     drill_context: DrillContext, memory: RestoreState, snapshot: Snapshot, record: Record
@@ -110,6 +127,9 @@ def test_the_snapshot_is_really_restored(
     )
 
 
+# Claim: after the restore, the API stays available while one server is down.
+# Drill: stops one server. It needs --authorize.
+# After: F6-3, F6-3.journal and F6-1R. A failure cannot be accepted.
 @gate("F6-2R")
 def test_one_control_plane_fails_after_the_restore(
     drill_context: DrillContext, watch: AvailabilityMonitor, cluster: Cluster

@@ -1,5 +1,8 @@
 """Phase F6, read-only gates: quorum recorded, journals clean (runbook, "Phase F6")."""
 
+# `make docs` generates the comment above each test from
+# rke2_acceptance/procedures/runbook/tables/f6.py. Phase F6 also waits for phase C.
+
 from __future__ import annotations
 
 from functools import partial
@@ -27,6 +30,8 @@ if TYPE_CHECKING:
     from rke2_acceptance.components.restore_drill.snapshot import RestoreBaseline, RestoreState
 
 
+# Claim: etcd has one started voting member per server today.
+# Mode: read-only. A failure cannot be accepted.
 @gate("F6-1")
 def test_quorum_is_recorded_today(etcd: Etcd, cluster: Cluster, record: Record) -> None:
     """Runbook F6-1: etcd member list → exactly 3 members, all started.
@@ -38,6 +43,9 @@ def test_quorum_is_recorded_today(etcd: Etcd, cluster: Cluster, record: Record) 
     record("observed", describe_voters(cluster))
 
 
+# Claim: etcd has quorum and /readyz through the VIP is ok right now.
+# Mode: read-only.
+# After: F6-1. A failure cannot be accepted.
 @gate("P1")
 def test_quorum_and_api_are_evidenced_just_now(
     etcd: Etcd, api: Api, server_ports: ServerPorts, memory: RestoreState, record: Record
@@ -52,6 +60,9 @@ def test_quorum_and_api_are_evidenced_just_now(
     record("observed", [describe_voters(etcd.cluster), "Through the VIP, /readyz answered `ok`."])
 
 
+# Claim: the journals of all servers are clean since the restore.
+# Mode: read-only.
+# After: F6-3. A failure cannot be accepted.
 @gate("F6-3.journal")
 def test_the_journals_are_clean_since_the_restore(
     journals: Journals,
@@ -77,6 +88,9 @@ def test_the_journals_are_clean_since_the_restore(
     )
 
 
+# Claim: etcd has one started voting member per server after the restore.
+# Mode: read-only.
+# After: F6-3. A failure cannot be accepted.
 @gate("F6-1R")
 def test_quorum_is_recorded_after_the_restore(etcd: Etcd, cluster: Cluster, record: Record) -> None:
     """Runbook F6-3: after the test, re-run F6-1.

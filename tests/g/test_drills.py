@@ -1,5 +1,8 @@
 """Phase G, Argo CD: the drift drill (runbook, "Phase G", drift check)."""
 
+# `make docs` generates the comment above each test from
+# rke2_acceptance/procedures/runbook/tables/phase_g.py. Phase G also waits for phase D2.
+
 from __future__ import annotations
 
 from typing import TYPE_CHECKING
@@ -16,6 +19,9 @@ if TYPE_CHECKING:
     from ..helpers import Record
 
 
+# Claim: a manual change to an object that Git manages is detected as drift and healed.
+# Drill: edits a ConfigMap that Argo CD manages. It needs --authorize. It may be deferred.
+# After: G.4, G.6 and G.7. A failure can be accepted.
 @gate("G.9")
 def test_drift_is_seen_and_healed(
     drill_context: DrillContext, defer: Callable[[str], NoReturn], record: Record

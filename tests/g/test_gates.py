@@ -1,5 +1,8 @@
 """Phase G, Argo CD (runbook, "Phase G")."""
 
+# `make docs` generates the comment above each test from
+# rke2_acceptance/procedures/runbook/tables/phase_g.py. Phase G also waits for phase D2.
+
 from __future__ import annotations
 
 from typing import TYPE_CHECKING
@@ -85,6 +88,7 @@ if TYPE_CHECKING:
     from rke2_acceptance.session.run import Run
 
 
+# Mode: read-only. A failure can be accepted.
 @gate("G.1", claim="the seven pods of Argo CD are Running and Ready")
 @retry(assert_after_crash, until="the pods of Argo CD stay up")
 def test_the_seven_pods_of_argo_cd_run(
@@ -130,6 +134,8 @@ def test_the_seven_pods_of_argo_cd_run(
     record("observed", describe_ready_pods([pod for _, pod in long_running], "Argo CD"))
 
 
+# Claim: the Argo CD client and server have the pinned version.
+# Mode: read-only. A failure can be accepted.
 @gate("G.2")
 def test_client_and_server_are_of_the_pinned_version(
     argocd_cli: ArgoCdCli, cluster: Cluster, record: Record
@@ -141,6 +147,9 @@ def test_client_and_server_are_of_the_pinned_version(
     record("observed", f"The client is {versions.client}, and the server is {versions.server}.")
 
 
+# Claim: Secrets are encrypted at rest on every server, verified before the repository credential
+# was created.
+# Mode: read-only. What it cannot measure needs --attest. A failure cannot be accepted.
 @gate("G.3")
 def test_secrets_were_encrypted_before_the_credential_was_made(
     *,
@@ -169,6 +178,8 @@ def test_secrets_were_encrypted_before_the_credential_was_made(
     record("observed", describe_encryption(cluster))
 
 
+# Claim: etcd stores the repository credential encrypted.
+# Mode: read-only. It can order a CLEANUP STOP. A failure cannot be accepted.
 @gate("G.4")
 def test_etcd_keeps_the_repository_credential_encrypted(
     cleanup: CredentialCleanup, record: Record
@@ -190,6 +201,9 @@ def test_etcd_keeps_the_repository_credential_encrypted(
     )
 
 
+# Claim: Argo CD reaches the repository with the labelled Secret, after a hard refresh.
+# Mode: read-only.
+# After: G.4. A failure can be accepted.
 @gate("G.5")
 def test_argo_cd_reaches_the_repository_with_the_labelled_secret(
     argocd: ArgoCd,
@@ -215,6 +229,8 @@ def test_argo_cd_reaches_the_repository_with_the_labelled_secret(
     )
 
 
+# Claim: the root Application is Synced and Healthy, and has the reviewed settings.
+# Mode: read-only. A failure can be accepted.
 @gate("G.6")
 def test_the_root_application_is_synced_healthy_and_as_reviewed(
     argocd: ArgoCd, cluster: Cluster, wait: Wait, record: Record
@@ -245,6 +261,8 @@ def test_the_root_application_is_synced_healthy_and_as_reviewed(
     require_no_findings(findings)
 
 
+# Claim: a sync of the root Application has Succeeded, and no further sync is needed.
+# Mode: read-only. A failure can be accepted.
 @gate("G.7")
 def test_the_sync_of_the_root_application_succeeded(
     argocd: ArgoCd, cluster: Cluster, wait: Wait, record: Record
@@ -270,6 +288,7 @@ def test_the_sync_of_the_root_application_succeeded(
         )
 
 
+# Mode: read-only. A failure can be accepted.
 @gate("G.8", claim="the namespace that the sync creates is Active")
 def test_the_namespace_that_the_sync_makes_is_active(
     kube: ApiClient, cluster: Cluster, record: Record
@@ -284,6 +303,9 @@ def test_the_namespace_that_the_sync_makes_is_active(
     record("observed", f"The namespace {name} is {phase}.")
 
 
+# Claim: Argo CD's manifest has the recorded SHA-256, and splits into one large CRD and 58 other
+# documents.
+# Mode: read-only. A failure can be accepted.
 @gate("G.10")
 def test_the_pinned_manifest_is_the_recorded_one(
     argocd_manifest: ArgoCdManifest,

@@ -1,5 +1,8 @@
 """Phase 0, preconditions (runbook, "0. Preconditions")."""
 
+# `make docs` generates the comment above each test from
+# rke2_acceptance/procedures/runbook/tables/phase_0.py.
+
 from __future__ import annotations
 
 from dataclasses import replace
@@ -57,6 +60,8 @@ if TYPE_CHECKING:
     from rke2_acceptance.session.run import Run
 
 
+# Claim: ADR-0004 and ADR-0005 are merged in the docs repository.
+# Mode: read-only. What it cannot measure needs --attest. A failure can be accepted.
 @gate("0.1")
 def test_the_decisions_are_merged(
     checkouts: Checkouts, statement: Statement, cluster: Cluster, record: Record
@@ -78,6 +83,9 @@ def test_the_decisions_are_merged(
     )
 
 
+# Claim: the infrastructure checkout has the config-directory fix, is on the reviewed branch and is
+# clean.
+# Mode: read-only. A failure can be accepted.
 @gate("0.2")
 def test_the_infrastructure_checkout_is_reviewed_and_clean(
     checkouts: Checkouts, record: Record, run: Run
@@ -102,6 +110,8 @@ def test_the_infrastructure_checkout_is_reviewed_and_clean(
     )
 
 
+# Claim: branch main is protected: changes are merged only by reviewed pull requests.
+# Mode: a person signs off with --attest. A failure can be accepted.
 @gate("0.3")
 def test_main_is_protected(statement: Statement) -> None:
     """Runbook 0.3: main is the reviewed line; all changes land by PR; never commit to it directly.
@@ -111,6 +121,9 @@ def test_main_is_protected(statement: Statement) -> None:
     statement()
 
 
+# Claim: the join token on the workstation has 32 hex characters and mode 600, and is not tracked by
+# Git.
+# Mode: read-only. A failure can be accepted.
 @gate("0.4")
 def test_the_join_token_is_private(token_file: TokenFiles, record: Record) -> None:
     """Runbook 0.4: `stat -c '%a' ansible/files/rke2/node-token` → 600; 32 hex; never commit it.
@@ -125,6 +138,9 @@ def test_the_join_token_is_private(token_file: TokenFiles, record: Record) -> No
     )
 
 
+# Claim: the rendered Ansible inventory is private, includes localhost, and reaches every VM through
+# the bastion.
+# Mode: read-only. A failure can be accepted.
 @gate("0.5")
 def test_the_ansible_inventory_reaches_every_vm(
     ansible_hosts: AnsibleHosts, cluster: Cluster, record: Record
@@ -144,6 +160,8 @@ def test_the_ansible_inventory_reaches_every_vm(
     )
 
 
+# Claim: each VM has the Proxmox snapshot pre-rke2-apply, from before the first rke2-server start.
+# Mode: read-only. What it cannot measure needs --attest. A failure can be accepted.
 @gate("0.6")
 def test_each_vm_has_its_snapshot(
     proxmox: Proxmox, statement: Statement, cluster: Cluster, record: Record, run: Run
@@ -173,6 +191,9 @@ def test_each_vm_has_its_snapshot(
         record("observed", "Proxmox no longer lists the snapshot for any VM.")
 
 
+# Claim: the network settings are consistent: VIP and nodes are in the node LAN, networks do not
+# overlap, and TLS names match.
+# Mode: read-only. A failure can be accepted.
 @gate("0.7")
 def test_the_clusters_facts_agree(
     group_variables: AnsibleGroupVariables, cluster: Cluster, record: Record
@@ -196,6 +217,8 @@ def test_the_clusters_facts_agree(
     )
 
 
+# Claim: Secrets are encrypted at rest, according to every server's status and to the data in etcd.
+# Mode: creates temporary objects. It may be deferred. A failure cannot be accepted.
 @gate("0.8")
 def test_secrets_are_encrypted_at_rest(
     *,
@@ -233,6 +256,9 @@ def test_secrets_are_encrypted_at_rest(
     )
 
 
+# Claim: the workstation is ready: its venv has ansible-core, and it has SSH access to cp01 with
+# sudo.
+# Mode: read-only. A failure can be accepted.
 @gate("0.9")
 def test_the_controller_is_ready(controller: Workstation, cluster: Cluster, record: Record) -> None:
     """Runbook 0.9: ansible-core 2.21.3 in the venv; the SSH path opens a sudo-capable shell.

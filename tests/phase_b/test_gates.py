@@ -1,5 +1,8 @@
 """Phase B, the first server: read-only gates (runbook, "Validation gate B")."""
 
+# `make docs` generates the comment above each test from
+# rke2_acceptance/procedures/runbook/tables/phase_b.py. Phase B also waits for phase 0.
+
 from __future__ import annotations
 
 from typing import TYPE_CHECKING
@@ -48,6 +51,8 @@ if TYPE_CHECKING:
     from rke2_acceptance.components.vip.vip import Vip
 
 
+# Claim: /readyz through the VIP is ok, queried from the bastion's network.
+# Mode: read-only. A failure cannot be accepted.
 @gate("B.1")
 def test_the_api_is_ready_through_the_vip(api: Api, record: Record) -> None:
     """Runbook B: `curl -k https://10.72.0.20:6443/readyz` → ok.
@@ -68,6 +73,7 @@ def _assert_keepalived_is_stable(units: Units, wait: Wait, record: Record) -> No
     record("observed", describe_unit(units.keepalived(first), first))
 
 
+# Mode: read-only. A failure can be accepted.
 @gate("B.2", claim="keepalived is active on the first server")
 @retry(
     assert_after_election,
@@ -93,6 +99,8 @@ def _assert_vip_is_stable(vip: Vip, cluster: Cluster, wait: Wait, record: Record
     record("observed", f"The VIP {cluster.network.vip} stayed on {holders} alone.")
 
 
+# Claim: only the highest-priority server with a ready API holds the VIP.
+# Mode: read-only. A failure can be accepted.
 @gate("B.3")
 @retry(
     assert_after_election,
@@ -109,6 +117,8 @@ def test_the_best_ready_control_plane_alone_holds_the_vip(
     assert_vip_on_preferred_server(vip.status(), cluster, record)
 
 
+# Claim: pings from the bastion to the VIP have no packet loss.
+# Mode: read-only. A failure can be accepted.
 @gate("B.4")
 def test_ping_to_the_vip_loses_nothing(network: Network, record: Record) -> None:
     """Runbook B: `ping -c 3 10.72.0.20` from wetopi-ops01 → 0% loss.
@@ -124,6 +134,9 @@ def test_ping_to_the_vip_loses_nothing(network: Network, record: Record) -> None
     )
 
 
+# Claim: etcd has one started voting member on each server where RKE2 is applied, including the
+# first.
+# Mode: read-only. A failure cannot be accepted.
 @gate("B.5")
 def test_etcd_has_one_voter_per_applied_control_plane(
     etcd: Etcd, rke2: Rke2, cluster: Cluster, applied_before: frozenset[str], record: Record
@@ -144,6 +157,8 @@ def test_etcd_has_one_voter_per_applied_control_plane(
     )
 
 
+# Claim: the first server is registered; its Ready state is recorded but not checked.
+# Mode: read-only. A failure can be accepted.
 @gate("B.6")
 def test_the_first_control_plane_is_registered(
     nodes: Nodes, cluster: Cluster, record: Record, etcd_status: EtcdStatus
@@ -160,6 +175,8 @@ def test_the_first_control_plane_is_registered(
     record("observed", describe_registration(states))
 
 
+# Claim: keepalived is configured as designed and its check script works.
+# Mode: read-only. A failure can be accepted.
 @gate("B.7")
 def test_keepalived_is_configured_as_designed(
     keepalived: Keepalived, rke2: Rke2, cluster: Cluster, record: Record
@@ -180,6 +197,8 @@ def test_keepalived_is_configured_as_designed(
     )
 
 
+# Claim: RKE2's effective configuration matches the inventory.
+# Mode: read-only. A failure can be accepted.
 @gate("B.8")
 def test_rke2_is_configured_as_the_facts_say(rke2: Rke2, cluster: Cluster, record: Record) -> None:
     """Runbook 0 item 7 and B: cni none, CIDRs, tls-san, and the server that a node joins.

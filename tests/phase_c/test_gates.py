@@ -1,5 +1,8 @@
 """Phase C, quorum: read-only gates (runbook, "Validation gate C")."""
 
+# `make docs` generates the comment above each test from
+# rke2_acceptance/procedures/runbook/tables/phase_c.py. Phase C also waits for phase B.
+
 from __future__ import annotations
 
 from typing import TYPE_CHECKING
@@ -60,6 +63,8 @@ if TYPE_CHECKING:
     from rke2_acceptance.components.vip.vip import Vip
 
 
+# Claim: etcd has one started voting member per server, in one cluster, all alive.
+# Mode: read-only. A failure cannot be accepted.
 @gate("C.1")
 def test_etcd_has_one_living_voter_on_each_control_plane(
     etcd: Etcd, cluster: Cluster, etcd_status: EtcdStatus, server_ports: ServerPorts, record: Record
@@ -84,6 +89,8 @@ def test_etcd_has_one_living_voter_on_each_control_plane(
     record("observed", describe_voters(cluster))
 
 
+# Claim: /readyz through the VIP is ok, queried from the bastion's network.
+# Mode: read-only. A failure cannot be accepted.
 @gate("C.2")
 def test_the_api_is_ready_through_the_vip(
     api: Api, cluster: Cluster, server_ports: ServerPorts, record: Record
@@ -108,6 +115,7 @@ def _assert_keepalived_and_vip_are_stable(
     record("observed", [describe_unit(units.keepalived(node), node), describe_vip(vip.status())])
 
 
+# Mode: read-only. It runs once for each server. A failure can be accepted.
 @gate("C.3", claim="keepalived is active on each server, and exactly one of them holds the VIP")
 @retry(
     assert_after_election,
@@ -128,6 +136,8 @@ def test_keepalived_runs_and_one_control_plane_holds_the_vip(
     assert_vip_on_preferred_server(status, vip.cluster, record)
 
 
+# Claim: the servers are registered; NotReady is expected before phase E.
+# Mode: read-only. A failure can be accepted.
 @gate("C.4")
 def test_the_control_planes_are_registered(nodes: Nodes, cluster: Cluster, record: Record) -> None:
     """Runbook C: `get nodes` → rke-cp01..03 all NotReady, which is expected before phase E.
@@ -141,6 +151,8 @@ def test_the_control_planes_are_registered(nodes: Nodes, cluster: Cluster, recor
     record("observed", describe_registration(states))
 
 
+# Claim: the taints of each server are recorded.
+# Mode: read-only. A failure can be accepted.
 @gate("C.7")
 def test_the_taints_of_each_control_plane_are_recorded(
     nodes: Nodes, cluster: Cluster, record: Record
@@ -156,6 +168,8 @@ def test_the_taints_of_each_control_plane_are_recorded(
     record("observed", describe_taints(taints))
 
 
+# Claim: no platform workload runs on any server.
+# Mode: read-only. A failure can be accepted.
 @gate("C.8")
 def test_no_platform_workload_runs_on_a_control_plane(
     pods: Pods, nodes: Nodes, cluster: Cluster, record: Record

@@ -1,5 +1,8 @@
 """Phase W, worker lifecycle: the drills (runbook, "Phase W")."""
 
+# `make docs` generates the comment above each test from
+# rke2_acceptance/procedures/runbook/tables/phase_w.py. Phase W also waits for phase D2.
+
 from __future__ import annotations
 
 from typing import TYPE_CHECKING
@@ -14,6 +17,8 @@ if TYPE_CHECKING:
     from ..helpers import Record
 
 
+# Claim: a drained worker is emptied, its pods come back elsewhere, and it is uncordoned.
+# Drill: evicts the pods of a worker. It needs --authorize. A failure can be accepted.
 @gate("W-1")
 def test_a_drained_worker_is_emptied_and_takes_pods_again(
     drill_context: DrillContext, watch: AvailabilityMonitor, record: Record
@@ -27,6 +32,9 @@ def test_a_drained_worker_is_emptied_and_takes_pods_again(
     drain.check_after_recovery()
 
 
+# Claim: a rebooted worker becomes and stays Ready, with its label and its Cilium agent.
+# Drill: reboots a worker. It needs --authorize.
+# After: W-1. A failure can be accepted.
 @gate("W-2")
 def test_a_rebooted_worker_comes_back_ready_and_stays_so(
     drill_context: DrillContext, watch: AvailabilityMonitor, record: Record

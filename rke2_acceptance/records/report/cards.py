@@ -387,7 +387,7 @@ def _build_failure_card(
         follow_up["first"] = [f"{drill_advice.format_wait_advice(log)}: it may be the cause"]
     step = _format_rerun_advice(problem.records, log, format_command)
     follow_up["re-run" if advice.is_suite_command(step) else "next"] = [step]
-    footer = _format_stop_instruction(gate, log)
+    footer = "" if first.was_cancelled else _format_stop_instruction(gate, log)
     return Card(status, gate_names, headline, rows, footer, problem.records, follow_up)
 
 

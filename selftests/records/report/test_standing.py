@@ -102,6 +102,11 @@ def test_a_wiped_cluster_stays_wiped_until_it_is_identified(done):
     assert count_met_rows(done.bind()) == rows
 
 
+def test_after_a_restore_a_wiped_cluster_is_only_unidentified(done):
+    done.bind(None).add(LineKind.STEP, open_restore="", restore_outcome="restored")
+    assert compute_standing(done.log).name_open_items() == "the cluster is unidentified"
+
+
 def test_another_cluster_inherits_no_displaced_verdict(done):
     add_unknown(lose_connection(done), "0.8").bind(OTHER_IDENTITY)
     assert not any(status.counts_as_done for status in compute_standing(done.log).statuses)

@@ -1,5 +1,6 @@
 """Tests that one good poll does not pass a container that has just crashed."""
 
+import json
 from datetime import timedelta
 
 import pytest
@@ -8,8 +9,9 @@ from rke2_acceptance.cluster.queries import milestones
 from rke2_acceptance.cluster.queries.requests import HostCommand
 from rke2_acceptance.records.applylog.canonical_json import format_timestamp
 from rke2_acceptance.records.applylog.record import LineKind, LogLine
+from selftests.components.argocd import test_argocd
 from selftests.components.gate_runner import run_gate
-from selftests.components.joined import CLOCK, at, build_joined_world
+from selftests.components.joined import CLOCK, at, build_joined_world, build_pod_list
 from selftests.components.world import AT, Reply
 
 POD_PREFIXES = {
@@ -59,6 +61,21 @@ def build_drill_lines(target, begin, end, step=milestones.BEGIN):
 def test_a_gate_waits_until_a_restarted_container_is_old_enough(world, gate):
     restart(world, POD_PREFIXES[gate])
     run_gate(world, gate).expect("PASS", waited=40.0)
+
+
+@pytest.mark.parametrize(
+    ("is_ready", "verdict", "waited"), [(True, "PASS", 40.0), (False, "FAIL", 0.0)]
+)
+def test_argo_cd_is_awaited_only_after_a_crash(world, is_ready, verdict, waited):
+    world.pods = build_pod_list(list(map(test_argocd.pod, test_argocd.NAMES)))["items"]
+    world.pod("argocd-redis")["spec"]["nodeName"] = "rke-platform01"
+    crashed = restart(world, "argocd-redis")
+    crashed["status"]["containerStatuses"][0]["ready"] = is_ready
+    path = "/api/v1/namespaces/argocd/pods"
+    world.bodies[path] = Reply(json.dumps(build_pod_list(world.pods)))
+    body = json.dumps({"kind": "Pod", **crashed})
+    world.bodies[f"{path}/{crashed['metadata']['name']}"] = Reply(body)
+    run_gate(world, "G.1").expect(verdict, waited=waited)
 
 
 def test_a_healthy_gate_neither_waits_nor_sends_another_request(world):

@@ -25,7 +25,8 @@ _CHANGING_COMMAND: Final = re.compile(
     r"(?<![\w./-])(?:rm|mv|ln|mkdir|touch|tee|kill|reboot|systemd-run|cat >)"
     r"(?![\w.-])"
     r"|systemctl (?:--\S+ )*(?:start|stop|restart|kill|enable|disable|reset-failed|daemon-reload)"
-    r"|kubectl\b.* (?:apply|create|delete|patch|replace|label|annotate|(?:un)?cordon|drain|scale) "
+    r"|kubectl\b.{0,300} "
+    r"(?:apply|create|delete|patch|replace|label|annotate|(?:un)?cordon|drain|scale) "
     r"|etcd-snapshot (?:save|delete|prune)|--cluster-reset|connectivity test"
 )
 """The ways in which the suite's own commands change a host or the cluster."""
@@ -75,10 +76,10 @@ class HostCommand:
     is_status_only: bool = field(default=False, repr=False)
     is_from_test: bool = field(default_factory=_is_created_by_test, repr=False, compare=False)
 
-    @property
-    def only_reads(self) -> bool:
-        """Return whether advice may repeat the command. A test's own command may do anything."""
-        return not (self.is_from_test or _CHANGING_COMMAND.search(self.command))
+
+def only_reads(request: HostCommand) -> bool:
+    """Return whether advice may repeat the command. A test's own command may do anything."""
+    return not (request.is_from_test or _CHANGING_COMMAND.search(request.command))
 
 
 @dataclass(frozen=True, slots=True)
@@ -246,7 +247,7 @@ class CommandResult:
                 problem = f"printed bytes that are not UTF-8 ({error.reason} at byte {error.start})"
         host = self.request.host
         hint = Diagnose(f"on {host}: {self.request.command}")
-        if not self.request.only_reads:
+        if not only_reads(self.request):
             hint = SEE_EVIDENCE
         raise InconclusiveError(Finding(f"a command {problem}", where=host, hint=hint))
 

@@ -21,6 +21,7 @@ from rke2_acceptance.cluster.queries.requests import (
     CommandResult,
     HostCommand,
     NoResponse,
+    only_reads,
 )
 from rke2_acceptance.common.findings.repairs import Effect
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
@@ -207,7 +208,7 @@ def build_rerun_hint(request: HostCommand) -> Diagnose:
         # Any command of the bundle may be at fault, so look for a host that is overloaded.
         return Diagnose(f"on {request.host}: uptime")
     is_printable = command.isprintable() and len(command) <= _MAX_ADVISED_COMMAND_LENGTH
-    if request.secret or request.stdin or not (is_printable and request.only_reads):
+    if request.secret or request.stdin or not (is_printable and only_reads(request)):
         return SEE_EVIDENCE
     return Diagnose(f"on {request.host}: {command}")
 

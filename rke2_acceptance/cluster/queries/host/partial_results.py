@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, TypeVar
 
 from rke2_acceptance.cluster.queries.findings import Diagnose, Finding
-from rke2_acceptance.cluster.queries.requests import SEE_EVIDENCE
+from rke2_acceptance.cluster.queries.requests import SEE_EVIDENCE, only_reads
 from rke2_acceptance.cluster.queries.results import (
     Unknown,
     format_exit_status,
@@ -42,7 +42,7 @@ def unexpected_result_error(result: CommandResult, observed: str) -> Inconclusiv
             observed,
             where=host,
             details=[exit_status],
-            hint=rerun if result.request.only_reads else SEE_EVIDENCE,
+            hint=rerun if only_reads(result.request) else SEE_EVIDENCE,
             may_be_effect=True,
         )
     )

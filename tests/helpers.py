@@ -27,7 +27,7 @@ from rke2_acceptance.api import (
 from rke2_acceptance.cluster.inventory.pools import is_pool_taint, list_platform_workers
 from rke2_acceptance.cluster.queries.assertions import collect_failures
 from rke2_acceptance.cluster.queries.findings import NO_HINT, Hint, ProvisionalFinding
-from rke2_acceptance.cluster.queries.gate_warnings import record_warnings
+from rke2_acceptance.cluster.queries.gate_warnings import record_warnings, require_only_warnings
 from rke2_acceptance.cluster.queries.host.units import Units, format_unit_hint
 from rke2_acceptance.cluster.queries.polling import (
     after_restart_policy,
@@ -137,6 +137,11 @@ def check_softly(check: Callable[P, Findings | None], *args: P.args, **kwargs: P
     """Call a `check_…` or `assert_…` function, and let the test continue if it does not pass."""
     with softly():
         require_no_findings(check(*args, **kwargs) or ())
+
+
+def assert_only_warnings(record: Record, findings: Findings) -> None:
+    """Record the warnings among the findings, and assert that there are no other findings."""
+    require_only_warnings(record, findings)
 
 
 def retry(

@@ -20,11 +20,6 @@ from rke2_acceptance.api import (
 )
 from rke2_acceptance.cluster.queries.gate_warnings import require_only_warnings
 from rke2_acceptance.cluster.queries.results import require_known, value_or_unknown
-from rke2_acceptance.components.ceph.csi.class_secrets import (
-    apply_default_secret,
-    check_secrets_exist,
-    list_secret_uses,
-)
 from rke2_acceptance.components.ceph.csi.settings import (
     check_ceph_fits_settings,
     check_csi_config_complete,
@@ -57,6 +52,7 @@ from ..helpers import (
     about_workload,
     assert_after_csi_starts,
     assert_csi_rolled_out,
+    assert_only_warnings,
     check_softly,
     client,
     describe_ready_pods,
@@ -261,7 +257,7 @@ def test_the_storage_class_is_as_designed(
 
     with explain_failure(hint=Fix("run the playbook ceph-csi.yml")):
         storage_class = client.StorageV1Api(kube).read_storage_class(ceph.storage_class)
-    parameters = apply_default_secret(storage_class.parameters or {})
+    parameters = storage_classes.apply_default_secret(storage_class.parameters or {})
     fsid = parameters.get("clusterID", "")
     settings = {
         "provisioner": storage_class.provisioner,
@@ -289,10 +285,9 @@ def test_the_storage_class_is_as_designed(
     with softly(where, fix):
         assert fsid, "there is no clusterID, expected Ceph's fsid"
         assert not fsid.startswith("<"), f"clusterID is {fsid!r}, expected Ceph's fsid"
-    uses = list_secret_uses(storage_class.parameters or {})
     with softly():
-        states = storage_classes.secret_states(uses)
-        require_only_warnings(record, tuple(check_secrets_exist(uses, states)))
+        findings = storage_classes.missing_secrets(storage_class.parameters or {})
+        assert_only_warnings(record, findings)
     record("observed", _describe_storage_class(ceph.storage_class, settings))
 
 

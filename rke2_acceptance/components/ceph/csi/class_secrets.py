@@ -53,6 +53,13 @@ class SecretUse(NamedTuple):
         """Return the Secret's namespace and name."""
         return f"{self.namespace}/{self.name}"
 
+    @property
+    def parameters(self) -> dict[str, str]:
+        """Return the parameters with which a class would name the Secret for this operation."""
+        prefix = f"{_PREFIX}{self.operation}-secret"
+        values = {f"{prefix}-name": self.name, f"{prefix}-namespace": self.namespace}
+        return {key: value for key, value in values.items() if value}
+
 
 class SecretState(Enum):
     """What is known about a Secret that a StorageClass names."""
@@ -63,16 +70,6 @@ class SecretState(Enum):
     """The class gives only its name, or only its namespace."""
     TEMPLATED = auto()
     FORBIDDEN = auto()
-
-
-def apply_default_secret(parameters: Mapping[str, str]) -> dict[str, str]:
-    """Return the parameters with the class's default Secret for each operation that names none."""
-    result = dict(parameters)
-    for use in list_secret_uses(parameters):
-        prefix = f"{_PREFIX}{use.operation}-secret"
-        values = {f"{prefix}-name": use.name, f"{prefix}-namespace": use.namespace}
-        result |= {key: value for key, value in values.items() if value}
-    return result
 
 
 def list_secret_uses(parameters: Mapping[str, str]) -> list[SecretUse]:

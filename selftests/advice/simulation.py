@@ -174,9 +174,11 @@ def _list_flags(locks):
 
 
 def _inspect_cluster(cluster, world, _workers, dead_run_ids):
+    if not world.is_reachable:
+        return [], [UNREACHABLE]
     locks = DrillLocks(cluster, world, {})
     findings = list(unfinished_drills._check_no_lock_or_latch(locks, dead_run_ids))
-    is_down = world.is_frozen or not (world.is_reachable and world.identity)
+    is_down = world.is_frozen or not world.identity
     return findings + ["the servers are stopped"] * is_down, []
 
 

@@ -137,6 +137,17 @@ def test_no_drill_is_listed_only_because_the_cluster_was_unreachable(start):
     assert not any("--authorize" in command for command in list_printed_commands(machine))
 
 
+def test_a_lost_connection_does_not_hide_the_lock_of_a_killed_drill():
+    steps = [("drill", "C.5", "is killed"), ("check", "C.2"), ("lose_connection", "--gate=C.2")]
+    assert "--release-lock" in replay("before F6", steps).get_advice().step
+
+
+def test_the_advice_after_a_cancelled_drill_outlasts_the_recent_lines():
+    steps = [("drill", "C.5", "fails"), ("save_checkpoint",), ("drill", "C.5", "is cancelled")]
+    machine = replay("before F6", [*steps, *[("run", "-m gate_b")] * 3])
+    assert machine.get_advice().step == "pytest --gate=C.5 --authorize=NAME"
+
+
 def test_the_drills_of_the_restore_test_are_listed_once():
     machine = replay("before F6", [("drill", "F6-3", "is refused")])
     commands = list_printed_commands(machine)

@@ -485,7 +485,9 @@ class UndoTracker:
                 to_single_line(str(get("lock_of", ""))),
                 get("latch") is True,
             )
-            self._locks = locks if _confirms_recovery(line) else None
+            # A run that could not reach the cluster has learned nothing about the locks.
+            if get("state") != "unknown":
+                self._locks = locks if _confirms_recovery(line) else None
         elif line.kind is LineKind.STEP and (get("step"), get("state")) == (LOCKING, "done"):
             self._locks = None
             gate_id = to_single_line(str(get("gate")))

@@ -11,7 +11,7 @@ from itertools import takewhile
 from operator import attrgetter
 from typing import TYPE_CHECKING, Self
 
-from rke2_acceptance.cluster.queries.milestones import BEGIN, INSPECTED_AFTERWARDS
+from rke2_acceptance.cluster.queries.milestones import BEGIN, INSPECTED_AFTERWARDS, LOCKING
 from rke2_acceptance.common.findings.verdicts import Verdict
 from rke2_acceptance.procedures import gates
 from rke2_acceptance.procedures.model.gate import GateScope
@@ -41,6 +41,7 @@ from rke2_acceptance.records.applylog.state import checkpoint, history
 from rke2_acceptance.records.applylog.state.done_date import ProgressTracker
 from rke2_acceptance.records.applylog.state.done_progress import compute_done_progress
 from rke2_acceptance.records.applylog.state.drills import (
+    SENDING,
     SUCCESS_OUTCOMES,
     UNDO_SUFFIX,
     UndoTracker,
@@ -154,7 +155,14 @@ class LogExcerpt:
 
 
 def _ended_cleanly(steps: list[LogLine]) -> bool:
-    """Return whether all of a run's steps succeeded and none was about another run."""
+    """Return whether all of a run's steps succeeded and none was about another run.
+
+    A drill that only took the lock was cut short, and the advice for it depends on that.
+    """
+    sent = [line.fields for line in steps if line.fields.get("state") == SENDING]
+    locked = {str(fields.get("gate")) for fields in sent if fields.get("step") == LOCKING}
+    if locked - {str(fields.get("gate")) for fields in sent if fields.get("step") != LOCKING}:
+        return False
     all_from_this_run = all(line.fields.get("of", line.run) == line.run for line in steps)
     return all_from_this_run and all(
         step.outcome in SUCCESS_OUTCOMES for step in parse_steps(steps)

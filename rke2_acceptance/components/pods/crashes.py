@@ -187,13 +187,14 @@ def _build_finding(pod: Pod, container: Container, event: str) -> Finding:
         reason = sanitize(end.reason or "Error", _MAX_NAME_LENGTH)
         detail += f", and {name} last exited with status {end.exit_code} ({reason})"
     # The plain log of a container that does not run is already that of its last attempt.
+    # The examination spells the command in the same way, so that a card shows it only once.
     previous = "" if container.reason else " --previous"
     return Finding(
         f"container {name} on {node} {event}",
         where=node,
         expected=_EXPECTED,
         details=[detail],
-        hint=Diagnose(f"kubectl -n {namespace} logs {pod_name} -c {name}{previous}"),
+        hint=Diagnose(f"kubectl -n {namespace} logs{previous} -c {name} {pod_name}"),
         identity=[f"container {container.name} of {identify_pod(pod)} does not stay up"],
         may_be_effect=True,
         subjects=[Subject(Kind.POD, str(pod))],

@@ -110,7 +110,9 @@ def test_another_exit_fails_at_once_although_the_pod_is_ready_again(world):
     restart(world)
     world.later(20, lambda: restart(world, started=19, exit_code=2))
     outcome = run_gate(world, "D2.operator")
-    outcome.expect("FAIL", "has exited again", "2 restarts", "status 2", "--previous", waited=20.0)
+    outcome.expect(
+        "FAIL", "has exited again", "2 restarts", "status 2", "--previous -c ", waited=20.0
+    )
 
 
 def test_another_exit_fails_at_once_during_the_back_off(world):

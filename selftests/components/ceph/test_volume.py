@@ -167,6 +167,8 @@ def creating(pod):
         (creating, [MULTI_ATTACH, ATTACHED], "FAIL", "DeadlineExceeded", True),
         (creating, [MULTI_ATTACH], "FAIL", "Multi-Attach", False),
         (creating, [MULTI_ATTACH, ("Pulling", "Pulling image")], "UNKNOWN", "is mounted", False),
+        (creating, [MULTI_ATTACH, ATTACHED, ("Pulled", "present")], "UNKNOWN", "is mounted", False),
+        (creating, [("Pulling", "Pulling"), ("Failed", "no image")], "UNKNOWN", "no image", False),
         (
             lambda pod: creating(pod) | {"spec": pod["spec"] | {"nodeName": ""}},
             [],
@@ -329,6 +331,25 @@ def test_restarts_and_evictions_before_the_test_lose_no_logs():
     assert [log.pod for log in logs] == ["provisioner-0"]
     (remark,) = lifecycle.list_earlier_restarts()
     assert (remark.level, "7 times" in remark) == ("WARN", True)
+    assert lifecycle.list_restarts_during_test() == ()
+
+
+def test_a_restart_during_the_test_warns():
+    class ApiWithPreviousLogs(QuietDriverApi):
+        def _answer(self, request):
+            if isinstance(request, KubeGet) and "previous" in request.path:
+                return HttpResponse(request, 200, b"", AT, 0.1)
+            return super()._answer(request)
+
+    api = ApiWithPreviousLogs(drivers=[driver("provisioner-0")])
+    lifecycle = VolumeLifecycle(api.trial("F2.volume"))
+    lifecycle.provision()
+    lifecycle.delete_claim()
+    api.drivers[:] = [driver("provisioner-0", restarts=1)]
+    lifecycle.fetch_driver_logs()
+    (warning,) = lifecycle.list_restarts_during_test()
+    assert warning.level == "WARN"
+    assert "`csi-rbdplugin` of pod `provisioner-0` restarted during the test" in warning
 
 
 def test_the_logs_can_be_read_although_the_pool_cannot_be_listed():

@@ -27,7 +27,7 @@ if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator, Sequence
 
     from rke2_acceptance.cluster.queries.kube.pod_logs import LogEntry, PodLog
-    from rke2_acceptance.cluster.queries.kube.pods import PodList
+    from rke2_acceptance.cluster.queries.kube.pods import Pod, PodList
 
 _ERROR_TEXT: Final = re.compile(r"rpc error: code = |GRPC error: |panic: ")
 DRIVER_CONTAINER: Final = "csi-rbdplugin"
@@ -50,9 +50,10 @@ _HARMLESS_ERRORS: Final = {
     "no device before the mapping": re.compile(r"All attempts fail"),
     # The pool has had no volume yet, or the volume has just been deleted.
     "no journal entry": re.compile(r"omap not found"),
-    # The driver's controller repeats the error when it gives up on a deleted volume.
+    # The driver's controller can still be working on a volume when that is deleted.
     "image already deleted": re.compile(
-        r'failed to get image id .{0,300}not found|"Reconciler error" err=".{0,300}image not found'
+        r"failed to get image id .{0,300}not found"
+        r'|(?:"Reconciler error" err="|failed to regenerate journal ).{0,300}image not found'
     ),
     # The sidecars race each other to detach and delete the volume, and the loser retries.
     "deletion before the detach": re.compile(r"still attached to node"),
@@ -240,7 +241,7 @@ def _describe_survived_errors(entries: Iterable[LogEntry]) -> Iterator[Finding]:
         container = sanitize(entry.container, _MAX_NAME_LENGTH)
         message = (
             f"{container} logged an error about the volume, and no success of its own after it: "
-            f"{excerpt(entry.line.text)}"
+            f"{_quote(entry)}"
         )
         yield Finding(message, level=Level.WARN)
     if len(distinct) > _MAX_WARNINGS:
@@ -255,9 +256,17 @@ def _describe_timeouts(entries: Sequence[LogEntry]) -> Iterator[Finding]:
         latest = max(own, key=lambda entry: entry.at)
         message = (
             f"{sanitize(name, _MAX_NAME_LENGTH)} logged {format_count(len(own), 'timeout')} during "
-            f"or shortly before the test, last at {latest.at:%H:%M:%S}: {excerpt(latest.line.text)}"
+            f"or shortly before the test, last at {latest.at:%H:%M:%S}: {_quote(latest)}"
         )
         yield Finding(message, level=Level.WARN)
+
+
+def _quote(entry: LogEntry) -> str:
+    """Return an excerpt of the entry, which ends at its timeout if that would be left out."""
+    text = entry.line.text
+    quote = excerpt(text)
+    timeout = _TIMEOUT.search(text)
+    return excerpt(text[: timeout.end()]) if timeout and not _TIMEOUT.search(quote) else quote
 
 
 def _describe_error(pod: str, entry: LogEntry) -> Finding:
@@ -271,6 +280,19 @@ def _describe_error(pod: str, entry: LogEntry) -> Finding:
             f"kubectl -n kube-system logs {shlex.quote(pod)} --all-containers --timestamps"
         ),
     )
+
+
+def count_new_restarts(before: PodList, after: PodList) -> list[tuple[Pod, str, int]]:
+    """Return each pod and container, and how often it has restarted between the two listings."""
+    initial_restarts = {
+        (pod.uid, name): restarts for pod in before.pods for name, restarts in pod.restart_counts
+    }
+    # A pod that was created during the test started with a restart count of zero.
+    return [
+        (pod, name, restarts - initial_restarts.get((pod.uid, name), 0))
+        for pod in after.pods
+        for name, restarts in pod.restart_counts
+    ]
 
 
 def require_no_lost_logs(before: PodList, after: PodList) -> None:
@@ -289,15 +311,10 @@ def require_no_lost_logs(before: PodList, after: PodList) -> None:
                 identity=[f"pod {name} was replaced" for name in gone],
             )
         )
-    initial_restarts = {
-        (pod.uid, name): restarts for pod in before.pods for name, restarts in pod.restart_counts
-    }
     lost = [
-        (pod, name, restarts)
-        for pod in after.pods
-        for name, restarts in pod.restart_counts
-        # A pod that was created during the test started with a restart count of zero.
-        if restarts - initial_restarts.get((pod.uid, name), 0) > 1
+        (pod, name, dict(pod.restart_counts)[name])
+        for pod, name, count in count_new_restarts(before, after)
+        if count > 1
     ]
     if lost:
         raise InconclusiveError(

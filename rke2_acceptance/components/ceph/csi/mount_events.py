@@ -24,6 +24,13 @@ def list_events_after_mount(events: Sequence[Event]) -> list[Event]:
     return sorted(later, key=lambda event: event.occurred_at)
 
 
+def find_latest_progress(events: Sequence[Event]) -> Event | None:
+    """Return the pod's last step since its volumes were mounted, unless one of those has failed."""
+    later = list_events_after_mount(events)
+    has_failed = any(event.reason in _LATER_FAILURES for event in later)
+    return later[-1] if later and not has_failed else None
+
+
 def list_mount_failures(events: Sequence[Event]) -> list[Event]:
     """Return the failures to attach or mount a volume that no other event shows to be over."""
     if list_events_after_mount(events):

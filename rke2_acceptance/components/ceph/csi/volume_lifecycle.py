@@ -33,9 +33,14 @@ from rke2_acceptance.cluster.queries.results import excerpt
 from rke2_acceptance.cluster.queries.subjects import Kind, Subject
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.common.messages.text import format_times
-from rke2_acceptance.components.ceph.csi.logs import require_no_lost_logs, require_no_restarts
+from rke2_acceptance.components.ceph.csi.logs import (
+    count_new_restarts,
+    require_no_lost_logs,
+    require_no_restarts,
+)
 from rke2_acceptance.components.ceph.csi.mount_events import (
     ATTACH_FAILURE,
+    find_latest_progress,
     list_events_after_mount,
     list_mount_failures,
 )
@@ -167,10 +172,10 @@ def _check_no_mount_failure(pod: ExecTarget, events: Sequence[Event]) -> Finding
 def _describe_slow_start(event: Event, limit: float) -> Finding:
     """Build the finding for a pod that has its volume, and is still starting without an error."""
     return Finding(
-        f"the volume is mounted, but the pod is not Ready after {limit:g} s",
+        f"the volume is mounted, but the pod was not Ready after {limit:g} s",
         details=[f"last event: {excerpt(event.summary)}"],
         identity=[f"the pod with the volume is not Ready after {event.reason}"],
-        hint=Fix("if the node pulls images slowly, raise `limits.pod_ready` in the inventory"),
+        hint=Fix("if mounts or image pulls are slow, raise `limits.pod_ready` in the inventory"),
     )
 
 
@@ -209,6 +214,7 @@ class VolumeLifecycle:
         self._provisioned: ProvisionedVolume | None = None
         self._writer: ExecTarget | None = None
         self._marker = ""
+        self._final_driver_pods = PodList(())
         self._deleted = False
         self._claimed = False
         self.needs_cleanup = False
@@ -354,6 +360,18 @@ class VolumeLifecycle:
         remark = f"the driver's containers had restarted {format_times(restarts)} before the test"
         return (Finding(remark, level=Level.WARN),) if restarts else ()
 
+    def list_restarts_during_test(self) -> Findings:
+        """Return a warning for each container that restarted between the claim and its logs."""
+        restarts = count_new_restarts(self._require_volume().driver_pods, self._final_driver_pods)
+        return tuple(
+            Finding(
+                f"container {excerpt(name)} of pod {excerpt(pod.name)} restarted during the test",
+                level=Level.WARN,
+            )
+            for pod, name, count in restarts
+            if count > 0
+        )
+
     def fetch_driver_logs(self) -> tuple[Sequence[PodLog], tuple[str, ...]]:
         """Return the driver's logs since the claim, and the names that identify the volume."""
         sandbox, provisioned = self._sandbox, self._require_volume()
@@ -363,6 +381,7 @@ class VolumeLifecycle:
             )
         current_pods = self._list_driver_pods()
         require_no_lost_logs(provisioned.driver_pods, current_pods)
+        self._final_driver_pods = current_pods
         since = provisioned.claim.metadata.require_created() - LOG_LOOKBACK
         since_time = sandbox.value_or_placeholder(f"{since:%Y-%m-%dT%H:%M:%SZ}", "claimed")
         # The log from before an earlier restart cannot be about this volume, and may be gone.
@@ -424,30 +443,29 @@ class VolumeLifecycle:
         try:
             sandbox.wait_until_ready(pod, within=limit)
         except InconclusiveError as error:
-            events = self._wait_for_mount_report(pod)
+            state = sandbox.wait_until_scheduled(pod, within=0.0)[pod.pod]
+            is_with_kubelet = state is not None and bool(state.node) and state.phase == "Pending"
+            events = self._wait_for_mount_report(pod, limit if is_with_kubelet else 0.0)
             if findings := _check_no_mount_failure(pod, events):
                 return findings
-            later = list_events_after_mount(events)
             # The pod's last warning is then an old one about its claim or its volume.
-            if later and all(event.reason == "Pulling" for event in later):
-                raise InconclusiveError(_describe_slow_start(later[-1], limit)) from error
+            if is_with_kubelet and (progress := find_latest_progress(events)):
+                raise InconclusiveError(_describe_slow_start(progress, limit)) from error
             raise
         return ()
 
-    def _wait_for_mount_report(self, pod: ExecTarget) -> Sequence[Event]:
+    def _wait_for_mount_report(self, pod: ExecTarget, within: float) -> Sequence[Event]:
         """Return the events of a pod that is not Ready, once they say whether it has its volume.
 
         The kubelet reports a hung mount only after two minutes, which start later than the wait
         for the pod does.
         """
         sandbox = self._sandbox
-        state = sandbox.wait_until_scheduled(pod, within=0.0)[pod.pod]
-        is_with_kubelet = state is not None and bool(state.node) and state.phase == "Pending"
         observer = Events(sandbox.cluster, sandbox.client)
         return sandbox.poll_last_result(
             lambda: observer.of_pod.refresh(pod.namespace, pod.pod),
             lambda events: bool(list_events_after_mount(events) or list_mount_failures(events)),
-            within=sandbox.cluster.limits.pod_ready if is_with_kubelet else 0.0,
+            within=within,
             description=f"the kubelet reports on the volume of {pod.pod}",
         )
 

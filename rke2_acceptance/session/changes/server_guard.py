@@ -340,7 +340,7 @@ class ServerGuard:
                 self._expect(other, self.awaited.get(other.name, frozenset()))
 
     def wait_for_servers(self, on_wait: OnWait) -> None:
-        """Wait for the nodes that were healthy, and warn about those left stopped or cordoned.
+        """Wait for the nodes that were healthy, and report those left stopped or cordoned.
 
         Raises:
             CheckFailedError: A node has not returned in time.
@@ -382,7 +382,9 @@ class ServerGuard:
             if delay := get_pod_status_delay(limits, self._healthy, restarted):
                 time.sleep(delay)
                 wait()
-            warnings += [*self._list_pending_power_offs(), *self._list_new_cordons()]
+            # These are not warnings, because `--fail-on=warning` would then stop a sound drill.
+            for note in (*self._list_pending_power_offs(), *self._list_new_cordons()):
+                self.add_note(note)
         finally:
             self.warnings += warnings
             self._log_awaited({node: self._list_awaited_parts(node) for node in self._healthy})
@@ -417,7 +419,7 @@ class ServerGuard:
         if isinstance(cordoned, Unknown):
             return []
         return [
-            f"{node.name} is left cordoned; unless that is intended, run "
+            f"the drill has left {node.name} cordoned; unless that is intended, run "
             f"`kubectl uncordon {node.name}`"
             for node in self.cluster.nodes
             if node.name in cordoned and node.name not in before

@@ -187,7 +187,7 @@ def test_a_server_that_is_about_to_reboot_has_not_returned_yet(servers):
 
 
 @pytest.mark.parametrize(
-    ("before", "after", "warns"),
+    ("before", "after", "has_note"),
     [
         (frozenset(), frozenset({AGENT.name}), True),
         (frozenset(), frozenset(), False),
@@ -196,21 +196,27 @@ def test_a_server_that_is_about_to_reboot_has_not_returned_yet(servers):
         (frozenset(), Unknown("no API"), False),
     ],
 )
-def test_only_a_node_that_was_cordoned_during_the_test_warns(servers, before, after, warns):
+def test_only_a_node_that_was_cordoned_during_the_test_gets_a_note(
+    servers, before, after, has_note
+):
     servers.cordoned = before
     servers.guard.measure_before_test()
     servers.cordoned = after
     servers.guard.wait_for_servers(Mock())
-    assert (f"`kubectl uncordon {AGENT.name}`" in "".join(servers.guard.warnings)) is warns
+    assert (
+        f"`kubectl uncordon {AGENT.name}`" in str(servers.guard.add_note.mock_calls)
+    ) is has_note
+    assert servers.guard.warnings == []
 
 
-@pytest.mark.parametrize(("boot_id", "warns"), [("old", True), ("new", False)])
-def test_an_agent_whose_power_off_is_still_to_come_warns(servers, boot_id, warns):
+@pytest.mark.parametrize(("boot_id", "has_note"), [("old", True), ("new", False)])
+def test_an_agent_whose_power_off_is_still_to_come_gets_a_note(servers, boot_id, has_note):
     servers.guard.measure_before_test()
     servers.send(AGENT, "POWER_OFF")
     servers.boot_id = boot_id
     servers.guard.wait_for_servers(Mock())
-    assert ("may power it off" in "".join(servers.guard.warnings)) is warns
+    assert ("may power it off" in str(servers.guard.add_note.mock_calls)) is has_note
+    assert servers.guard.warnings == []
 
 
 @pytest.mark.parametrize("effect", ["STOP", "KILLALL", "POWER_OFF"])

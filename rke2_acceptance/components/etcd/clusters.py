@@ -14,7 +14,13 @@ from rke2_acceptance.cluster.queries.kube.nodes import parse_nodes
 from rke2_acceptance.cluster.queries.query import Observer, Query, or_unknown, query
 from rke2_acceptance.cluster.queries.results import Unknown
 from rke2_acceptance.common.findings.repairs import Precondition
-from rke2_acceptance.components.etcd.etcd import Etcd, Member, MemberList, find_member_nodes
+from rke2_acceptance.components.etcd.etcd import (
+    Etcd,
+    Member,
+    MemberList,
+    find_member_nodes,
+    group_by_cluster,
+)
 from rke2_acceptance.components.etcd.majority import count_quorum
 from rke2_acceptance.components.etcd.members import EtcdMetrics
 
@@ -64,15 +70,17 @@ class EtcdClusters(Observer):
         servers = [node for node in self.cluster.etcd_nodes if not node.unreachable_reason]
         read_list = self.observer_for(Etcd).member_list.subquery
         lists = yield {server: or_unknown(read_list(server)) for server in servers}
-        by_id: dict[int, RunningCluster] = {}
-        for server, listing in lists.items():
-            if isinstance(listing, MemberList):
-                running = by_id.setdefault(listing.cluster_id, RunningCluster(listing))
-                running.add(server, self._find_members(server, listing))
-        if len(by_id) != 1:
-            return list(by_id.values())
+        known = {server.name: row for server, row in lists.items() if isinstance(row, MemberList)}
+        clusters = []
+        for names in group_by_cluster(known, self.cluster):
+            running = RunningCluster(known[names[0]])
+            for server in map(self.cluster.node, names):
+                running.add(server, self._find_members(server, known[server.name]))
+            clusters.append(running)
+        if len(clusters) != 1:
+            return clusters
         # etcdctl needs the server's API, but etcd keeps running when RKE2 is stopped.
-        (listed,) = by_id.values()
+        (listed,) = clusters
         unlisted = RunningCluster(None)
         read_metrics = self.observer_for(EtcdMetrics).metrics.subquery
         silent = [server for server in servers if server not in listed.servers]

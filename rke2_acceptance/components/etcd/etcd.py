@@ -50,7 +50,7 @@ from rke2_acceptance.components.etcd.etcdctl import (
 from rke2_acceptance.components.nodes.rke2 import AppliedServers, Rke2
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator
+    from collections.abc import Iterator, Mapping
 
     from rke2_acceptance.cluster.inventory.cluster import Cluster, Node
     from rke2_acceptance.cluster.queries.requests import CommandResult
@@ -266,6 +266,33 @@ def build_split_finding(count: int) -> Finding:
     return finding.copy_with(shows=Cause.ETCD_SPLIT)
 
 
+def group_by_cluster(lists: Mapping[str, MemberList], cluster: Cluster) -> list[list[str]]:
+    """Return the servers that gave these member lists, in one group for each etcd cluster.
+
+    The cluster ID is not enough. A `--cluster-reset` keeps it, and etcd derives it from the
+    founder's address, so a first server that founds a cluster anew gets the same one.
+    """
+    listed = {
+        server: {name for member in listing.members for name in find_member_nodes(member, cluster)}
+        for server, listing in lists.items()
+    }
+
+    def is_listed_by(server: str, other: str) -> bool:
+        # A member whose name and address match no server cannot be looked for in another list.
+        is_missing = server in listed[server] and server not in listed[other]
+        return lists[server].cluster_id == lists[other].cluster_id and not is_missing
+
+    groups: list[list[str]] = []
+    for server in lists:
+        for group in groups:
+            if all(is_listed_by(server, other) and is_listed_by(other, server) for other in group):
+                group.append(server)
+                break
+        else:
+            groups.append([server])
+    return groups
+
+
 def _check_membership(
     membership: Membership,
     cluster: Cluster,
@@ -277,6 +304,7 @@ def _check_membership(
     for view in membership.views:
         if isinstance(view.member_list, MemberList):
             lists.setdefault(view.member_list, []).append(view.node)
+    by_server = {server: listing for listing, servers in lists.items() for server in servers}
     details = [
         (
             f"{', '.join(reporters)}: cluster {member_list.cluster_id:x}, "
@@ -285,7 +313,7 @@ def _check_membership(
         for member_list, reporters in lists.items()
     ]
     first_reporter = next((reporters[0] for reporters in lists.values()), "")
-    if (count := len({member_list.cluster_id for member_list in lists})) > 1:
+    if (count := len(group_by_cluster(by_server, cluster))) > 1:
         # Each side lacks the other's members, which says nothing about who has the data.
         yield build_split_finding(count).copy_with(details=tuple(details), reporter=first_reporter)
         return

@@ -79,6 +79,9 @@ PAIR = dict.fromkeys("ab", build_list("ab"))
         ({"lists": dict.fromkeys("ab", build_list("ab", learners="b"))}, 1, set()),
         ({"lists": dict.fromkeys("ab", build_list("abcde"))}, 1, {OTHERS}),
         ({"lists": {}}, 0, set()),
+        ({"lists": PAIR | {"c": build_list("c")}}, 2, {OTHERS}),
+        ({"lists": {"a": build_list("a")} | dict.fromkeys("bc", build_list("abc"))}, 2, set()),
+        ({"lists": PAIR | {"b": build_list("abc", learners="c")}}, 1, {MAJORITY, NODE, OTHERS}),
     ],
     ids=[
         "removed from a healthy cluster",
@@ -94,6 +97,9 @@ PAIR = dict.fromkeys("ab", build_list("ab"))
         "a peer is a learner",
         "etcd has more voters than the inventory",
         "no server answers",
+        "it has founded a cluster with the same ID",
+        "a server was reset while the others ran",
+        "a member was added between two queries",
     ],
 )
 def test_what_the_servers_prove(measure, facts, count, holding):

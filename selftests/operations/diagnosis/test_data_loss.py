@@ -55,8 +55,16 @@ FOUNDED = [
     fault("etcd-member-missing", node=FIRST),
     fault("unit-logs", node=FIRST, journal=FOUNDING),
 ]
+
+
+def share_cluster_id(world):
+    """etcd derives the ID from the founder's address, and `--cluster-reset` keeps it."""
+    for cluster in world.etcd:
+        cluster.id = world.etcd[0].id
+
+
 STATES = {
-    "split": [*REMOVED, *FOUNDED],
+    "split": [*REMOVED, *FOUNDED, share_cluster_id],
     "an empty cluster answers alone": [*REMOVED, *remove_member(PEER)],
     "lost quorum": [*REMOVED, fault("etcd-member-down", node=PEER)],
     "an unreachable server": [*REMOVED, fault("ssh-refused", host=PEER)],
@@ -176,9 +184,10 @@ def test_a_server_that_a_healthy_cluster_has_removed_gets_its_steps(tmp_path, mo
         assert all(can_lose_data(outputs[name]) for name in ("console", "json", "page"))
 
 
-def test_two_clusters_get_one_card_with_the_contents_of_each(tmp_path):
+@pytest.mark.parametrize("changes", [[], [share_cluster_id]], ids=["two IDs", "one ID"])
+def test_two_clusters_get_one_card_with_the_contents_of_each(tmp_path, changes):
     with serve_roll(tmp_path) as lab:
-        lab.apply(*FOUNDED)
+        lab.apply(*FOUNDED, *changes)
         records = [run_check(lab, check, tmp_path) for check in ("H8", "H10")]
         # The replacement of the first server has already chosen the cluster of the others.
         roll = lab.build_context(node=FIRST)

@@ -65,14 +65,14 @@ def describe_comparison(
     )
 
 
-def describe_condition(frame: FrameType, line_number: int) -> str:
-    """Return which condition an `assert` found false, or an empty string for another statement."""
+def format_condition(frame: FrameType, line_number: int) -> str:
+    """Return an `assert`'s condition without literals, or an empty string for another statement."""
     assertion = find_assertion(frame, line_number)
-    return f"not true: {_format_without_literals(assertion.test)}" if assertion else ""
+    return _format_without_literals(assertion.test) if assertion else ""
 
 
 class _LiteralRemover(ast.NodeTransformer):
-    """Replaces the literals in an expression, which may be secret, except the keys of lookups."""
+    """Replaces the literals in an expression, which may be secret, except the names of fields."""
 
     def visit_Constant(self, node: ast.Constant) -> ast.expr:
         """Return an ellipsis in place of a text or of a number that is long enough for a PIN."""
@@ -84,9 +84,10 @@ class _LiteralRemover(ast.NodeTransformer):
         return ast.Constant(...)
 
     def visit_Subscript(self, node: ast.Subscript) -> ast.expr:
-        """Keep a constant key, as in `volume['state']`."""
+        """Keep a key that is a single word, as in `volume['state']`."""
         node.value = self.visit(node.value)
-        if not isinstance(node.slice, ast.Constant):
+        key = node.slice.value if isinstance(node.slice, ast.Constant) else None
+        if not (isinstance(key, str) and key.replace("_", "").isalpha()):
             node.slice = self.visit(node.slice)
         return node
 

@@ -21,7 +21,9 @@ if TYPE_CHECKING:
 
 _MAX_LINE_LENGTH: Final = 300
 _NO_MESSAGE: Final = "the assertion is false"
-_MESSAGES_WITHOUT_VALUES: Final = frozenset({"assert False", "assert not True", _NO_MESSAGE})
+_MESSAGES_WITHOUT_VALUES: Final = frozenset(
+    {"assert False", "assert (False)", "assert not True", _NO_MESSAGE}
+)
 _CALL_IN_WHERE_LINE: Final = re.compile(
     r"(?P<start> \+.*? = )(?P<function>[\w.]+)\(.+\)(?P<attribute>[\w.]*)"
 )
@@ -65,9 +67,15 @@ def format_custom_check_error(
         comparison = comparisons.describe_comparison(
             relevant, *frames[-1], shows_source=shows_source
         )
-    if frames and shows_source and truncated and truncated[0] in _MESSAGES_WITHOUT_VALUES:
-        truncated[0] = comparisons.describe_condition(*frames[-1]) or truncated[0]
-    truncated += tracebacks.format_locations(tracebacks.list_user_frames(error))
+    locations = tracebacks.format_locations(tracebacks.list_user_frames(error))
+    is_assertion = frames and truncated and isinstance(error, AssertionError)
+    if is_assertion and shows_source and (condition := comparisons.format_condition(*frames[-1])):
+        if truncated[0] in _MESSAGES_WITHOUT_VALUES:
+            truncated[0] = f"not true: {condition}"
+        elif not comparison and locations[0] == f"at {tracebacks.format_location(*frames[-1])}":
+            # In a report, `assert 1 == 0` alone would not say what was compared.
+            locations[0] += f": assert {condition}"
+    truncated += locations
     if comparison:
         # What is left is the assertion's own message, if it has one, and its location.
         rest = [line for line in truncated if not line.startswith(("assert ", " +"))]

@@ -1,6 +1,6 @@
 """Finds the user's frames in a traceback. Files get their locations, and the console their source.
 
-A literal secret in a source line cannot be recognized, so no source is ever stored in a file.
+A literal secret in a source line cannot be recognized, so no source line is ever stored in a file.
 """
 
 from __future__ import annotations
@@ -30,7 +30,7 @@ if TYPE_CHECKING:
 _MAX_FRAMES: Final = 20
 _MAX_SOURCE_LENGTH: Final = 300
 _STYLES_WITH_SOURCE: Final = frozenset({"short", "long", "native"})
-_RAISING_ROW: Final = re.compile(r"(?:- )?at (.+:\d+)")
+_RAISING_ROW: Final = re.compile(r"((?:- )?at (.+?:\d+))(?:: assert .+)?")
 
 
 @dataclass(frozen=True, slots=True)
@@ -81,8 +81,13 @@ def _build_frame(frame: FrameType, line: int, *, has_processes: bool) -> UserFra
     source = ""
     if not (has_processes or subprocesses.starts_subprocess(frame)):
         source = sanitize_output_line(linecache.getline(code.co_filename, line).strip())
-    location = f"{os.path.relpath(code.co_filename)}:{line}"
+    location = format_location(frame, line)
     return UserFrame(location, code.co_name, shorten(source, _MAX_SOURCE_LENGTH))
+
+
+def format_location(frame: FrameType, line: int) -> str:
+    """Return `file:line`, relative to the working directory."""
+    return f"{os.path.relpath(frame.f_code.co_filename)}:{line}"
 
 
 def format_locations(frames: Sequence[UserFrame]) -> list[str]:
@@ -116,7 +121,7 @@ def add_raising_source(config: pytest.Config, cards: Sequence[Card]) -> list[Car
 
     def add_source(row: str) -> str:
         match = _RAISING_ROW.fullmatch(row)
-        return f"{row}: {sources[match[1]]}" if match and match[1] in sources else row
+        return f"{match[1]}: {sources[match[2]]}" if match and match[2] in sources else row
 
     return [
         replace(card, rows={name: list(map(add_source, rows)) for name, rows in card.rows.items()})

@@ -2,11 +2,15 @@
 
 import re
 import sys
+from collections import defaultdict
+from unittest.mock import Mock
 
 import pytest
 
 from rke2_acceptance.cluster.queries.findings import Finding
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
+from rke2_acceptance.records.report.cards import Card, CardStatus
+from rke2_acceptance.session.checks import tracebacks
 from rke2_acceptance.session.checks.assertion_tracing import AssertionTracer
 from rke2_acceptance.session.checks.error_messages import format_custom_check_error
 from rke2_acceptance.session.outcomes import format_error
@@ -30,18 +34,37 @@ def compare_login():
     assert log_in(text) + log_in(f"zebra in {text}") == 1
 
 
+def compare_entry():
+    sessions = defaultdict(int)
+    assert sessions["zebra as a key"] + sessions["open"] == 1
+
+
 def recurse():
     recurse()
 
 
 @pytest.mark.parametrize("is_gate", [False, True])
-@pytest.mark.parametrize("helper", [look_up, require_login, compare_login, recurse])
+@pytest.mark.parametrize("helper", [look_up, require_login, compare_login, compare_entry, recurse])
 def test_a_message_has_each_location_but_no_literal_or_variable(helper, is_gate):
     with pytest.raises((KeyError, AssertionError, RecursionError)) as raised:
         helper()
     finding = format_custom_check_error(raised.value, is_gate=is_gate)
-    assert re.search(r"at \S+\.py:\d+; called from \S+\.py:\d+\)$", finding)
+    assert re.search(r"at \S+\.py:\d+(: assert .+)?; called from \S+\.py:\d+\)$", finding)
     assert "zebra" not in finding
+
+
+def test_a_report_says_what_was_compared_and_the_console_shows_the_whole_line():
+    with pytest.raises(AssertionError) as raised:
+        compare_entry()
+    row = format_custom_check_error(raised.value).details[0]
+    assert row.endswith(": assert sessions[...] + sessions['open'] == 1")
+    config = Mock(stash=pytest.Stash())
+    tracebacks.remember_traceback(config, "key", raised.value)
+    (card,) = tracebacks.add_raising_source(
+        config, [Card(CardStatus.FAIL, "key", "", rows={"observed": [row]})]
+    )
+    source = 'assert sessions["zebra as a key"] + sessions["open"] == 1'
+    assert card.rows["observed"] == [f"{row.partition(': ')[0]}: {source}"]
 
 
 def lose_connection():

@@ -575,14 +575,10 @@ def test_a_real_posix_shell_reads_this_machine_without_sbin_in_its_path(tmp_path
     data_dir = tmp_path / "my data"
     data_dir.symlink_to("real")
     script = build_script("rke2-server.service", str(data_dir))
-    result = subprocess.run(
-        ["/bin/sh", "-c", script],
-        env={"PATH": "/usr/bin:/bin"},
-        capture_output=True,
-        text=True,
-        check=True,
+    output = subprocess.check_output(
+        ["/bin/sh", "-c", script], env={"PATH": "/usr/bin:/bin"}, text=True
     )
-    facts = HostFacts(split_outputs(result.stdout))
+    facts = HostFacts(split_outputs(output))
     assert "'" not in script
     assert facts.outputs.keys() == UBUNTU.keys()
     assert facts.get_number("memory") > 0

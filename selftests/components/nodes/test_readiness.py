@@ -66,7 +66,7 @@ def test_a_lease_is_compared_with_the_clock_that_wrote_it(world, gate, node):
 @for_both_gates
 def test_a_lease_renewed_in_the_future_is_unknown(world, gate, node):
     world.renewed_ago[WORKER] = -30.0
-    run_gate(world, gate, node).expect("UNKNOWN", "chrony", waited=0.0)
+    run_gate(world, gate, node).expect("UNKNOWN", "timedatectl", waited=0.0)
     world.renewed_ago[WORKER] = -1.5
     assert run_gate(world, gate, node).verdict == "PASS"
 

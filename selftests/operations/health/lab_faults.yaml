@@ -279,7 +279,7 @@ not_breaking:
       [login-prints, speaks-spanish, api-slow, decoy-address, keepalived-included, policies-late,
        gitops-child-application, config-short-token,
        csi-silent, gitops-manages, gitops-new-commit, volume-mounted, daemonset-pod-on-cp,
-       unmanaged-pod, emptydir-pod, node-stranger, node-extra]
+       unmanaged-pod, emptydir-pod, node-stranger, node-extra, node-reserved]
   - reason: >-
       Only what a Node says about itself is wrong. This tests that discovery does not trust it,
       and a run with an inventory does not connect to that address.

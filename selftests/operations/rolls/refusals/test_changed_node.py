@@ -60,6 +60,7 @@ def build_pod(name, owner=None, **changes):
         "reason": "",
         "since": None,
         "restarts": 0,
+        "blocking_init_container": "",
     }
     return FakePod(name=name, **fields | changes)
 

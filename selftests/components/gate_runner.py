@@ -109,18 +109,19 @@ class FixtureClient:
         return {request: build_result(request, reply)}
 
 
-def run_gate(world, gate, node="", before=frozenset(), standing=None, *, log_lines=()):
+def run_gate(world, gate, node="", before=frozenset(), standing=None, *, log_lines=(), spent=0.0):
     """Run the gate and return its outcome: PASS, FAIL or UNKNOWN, as the session would.
 
-    Any other exception propagates.
+    Any other exception propagates. Earlier gates have used `spent` seconds of a shared timeout.
     """
     world.forget()
     time, facts = FakeClock(), dict[str, Any]()
     world.clock = lambda: time.now
 
-    def wait(*args, shared="", **limits):
-        del shared
-        return poll_until(*args, clock=world.clock, sleep=time.sleep, **limits)
+    def wait(*args, within, shared="", **limits):
+        if shared and spent:
+            within = max(0.0, within - spent)
+        return poll_until(*args, within=within, clock=world.clock, sleep=time.sleep, **limits)
 
     fixtures = {
         "cluster": world.cluster,

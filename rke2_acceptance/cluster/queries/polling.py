@@ -192,7 +192,8 @@ class WaitPolicy:
         within: The timeout in seconds, counted from the first attempt of the first such gate.
         every: The pause between attempts in seconds.
         stable_for: The extra seconds that each gate may wait after the timeout if only provisional
-            findings (`ProvisionalFinding`) remain.
+            findings (`ProvisionalFinding`) remain. Without it, such a gate may wait until `within`
+            seconds after its own first attempt.
     """
 
     name: str
@@ -294,16 +295,15 @@ def check_eventually(
             raise InconclusiveError(format_findings([str(last_error)], since=since)) from None
         return True
 
+    own_timeout = Deadline.after(policy.within)
     in_time = poll(policy.within, policy.name)
     if not in_time and attempts == 1:
         # Other gates used up the shared timeout, so the cached results are stale. Try once more.
         in_time = poll(0.0, "")
-    if (
-        not in_time
-        and policy.stable_for
-        and all(isinstance(finding, ProvisionalFinding) for finding in findings)
-    ):
-        in_time = poll(policy.stable_for + policy.every, "")
+    if not in_time and all(isinstance(finding, ProvisionalFinding) for finding in findings):
+        # A healthy state must get its time to last, even if other gates used up the shared timeout.
+        extra = policy.stable_for + policy.every if policy.stable_for else own_timeout.remaining
+        in_time = extra > 0 and poll(extra, "")
     if last_error is not None:
         raise last_error
     if in_time:

@@ -55,15 +55,20 @@ class _CrashedPods(Observer):
 
     @query
     def current(self, pods: Sequence[Pod]) -> Query[list[tuple[Pod, datetime]]]:
-        """Return each pod's current state, or its last one if it is gone, and the read's time."""
+        """Return each pod's current state and the read's time.
+
+        A pod keeps its listed state if it is gone, or if only listing pods is allowed.
+        """
         limit = self.cluster.limits.kubectl
         results = yield [
             KubeGet(f"{PodObject.path_in(pod.namespace)}/{pod.name}", limit) for pod in pods
         ]
-        return [
-            (objects.parse_response_or_none(result, parse_pod) or pod, result.at)
-            for pod, result in zip(pods, results, strict=True)
-        ]
+        states = []
+        for pod, result in zip(pods, results, strict=True):
+            is_allowed = not objects.is_forbidden(result)
+            current = objects.parse_response_or_none(result, parse_pod) if is_allowed else None
+            states.append((current or pod, result.at))
+        return states
 
     @query
     def clock_skews(self, pods: Sequence[Pod]) -> Query[dict[str, Skew | None]]:

@@ -78,6 +78,24 @@ def test_argo_cd_is_awaited_only_after_a_crash(world, is_ready, verdict, waited)
     run_gate(world, "G.1").expect(verdict, waited=waited)
 
 
+@pytest.mark.parametrize("spent", [280, 300])
+def test_the_waits_of_earlier_gates_do_not_fail_a_restarted_container(world, spent):
+    restart(world, "relay-")
+    run_gate(world, "D2.relay", spent=spent).expect("PASS", waited=40.0)
+
+
+def test_a_pod_that_is_not_ready_gets_only_the_rest_of_the_shared_timeout(world):
+    restart(world, "relay-")["status"]["containerStatuses"][0]["ready"] = False
+    run_gate(world, "D2.relay", spent=280).expect("FAIL", waited=20.0)
+
+
+@pytest.mark.parametrize(("started", "waited"), [(-3600, 0.0), (-5, 40.0)])
+def test_the_permission_to_list_pods_is_enough(world, started, waited):
+    name = restart(world, started=started)["metadata"]["name"]
+    world.bodies[f"/api/v1/namespaces/kube-system/pods/{name}"] = Reply("{}", rc=403)
+    run_gate(world, "D2.operator").expect("PASS", waited=waited)
+
+
 def test_a_healthy_gate_neither_waits_nor_sends_another_request(world):
     run_gate(world, "D2.operator").expect("PASS", waited=0.0)
     assert len(world.sent) == 1

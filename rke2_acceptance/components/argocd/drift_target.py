@@ -176,8 +176,8 @@ class TargetSearch:
             advice = (
                 "either ask the Application's owner to sync it at a suitable time, and run this "
                 "drill before the next commit; or add a plain ConfigMap to Git in an Application "
-                f"without hooks, with the namespace {get_target_namespace(self._cluster)} and one "
-                "key under `data`"
+                "without hooks that has selfHeal, with the namespace "
+                f"{get_target_namespace(self._cluster)} and one key under `data`"
             )
         reasons = list(dict.fromkeys([*self._risks, *self.skipped]))
         details = reasons[:_MAX_REASONS]

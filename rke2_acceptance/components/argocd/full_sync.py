@@ -62,7 +62,8 @@ def find_full_sync_risk(application: Application) -> str:
     spec = application.spec
     if spec.ignore_differences and not spec.sync_policy.respects_ignored_differences:
         return "would overwrite the fields under `ignoreDifferences`"
+    if "Replace=true" in spec.sync_policy.sync_options:
+        return "would replace every object (Replace=true), and so reset what is not in Git"
     # A finished hook is usually deleted, so only the result of a sync that ran it still shows it.
-    if not (last_sync and last_sync.has_run_all_hooks):
-        return "may run hooks: they cannot be seen unless the last sync was full and succeeded"
-    return ""
+    unseen = "may run hooks: they cannot be seen unless the last sync was full and succeeded"
+    return "" if last_sync and last_sync.has_run_all_hooks else unseen

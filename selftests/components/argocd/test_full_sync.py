@@ -57,6 +57,7 @@ def test_a_heal_is_partial_only_with_the_revisions_and_sources_of_the_last_sync(
         ({"status.resources": [JOB]}, "may run `Job platform/migrate` again"),
         ({f"{RESULT}.resources": [JOB]}, "may run `Job platform/migrate` again"),
         (IGNORED, "would overwrite the fields"),
+        ({"spec.syncPolicy.syncOptions": ["Replace=true"]}, "would replace every object"),
         ({f"{REQUEST}.resources": [{"kind": "ConfigMap"}]}, "may run hooks"),
         ({f"{REQUEST}.syncStrategy.apply": {}}, "may run hooks"),
         ({f"{REQUEST}.dryRun": True}, "may run hooks"),

@@ -69,6 +69,19 @@ def test_unclear_variables_are_inconclusive_and_not_quoted(site, files, message)
     assert "hunter2" not in str(error.value)
 
 
+def test_the_file_of_a_group_is_not_ignored_if_the_gateway_has_unknown_groups(site):
+    merge(site.workstation, {ALL: ON, f"{GROUPS}/gateways.yml": OFF})
+    site.workstation.write(f"{INVENTORY}/hosts.json", HOSTS.replace("wetopi-natgw01", "natgw"))
+    with pytest.raises(InconclusiveError, match="wetopi-natgw01 is missing"):
+        read_config(site)
+
+
+def test_a_gateway_without_a_group_gets_only_the_common_variables(site):
+    merge(site.workstation, {ALL: ON, f"{GROUPS}/gateways.yml": OFF})
+    site.workstation.write(f"{INVENTORY}/hosts.json", json.dumps({"all": MEMBERS}))
+    assert read_config(site).variables.enabled
+
+
 def test_diverged_checkouts_that_disagree_are_inconclusive(site):
     merge(site.bastion, {ALL: ON})
     merge(site.workstation, {ALL: OFF})

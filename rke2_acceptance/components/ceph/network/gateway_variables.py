@@ -21,7 +21,7 @@ from rke2_acceptance.components.ceph.inventory_keys import require_gateway
 from rke2_acceptance.components.ceph.newest_checkout import read_committed_file
 from rke2_acceptance.components.nodes.private_files import PrivateFile
 from rke2_acceptance.components.nodes.yaml_file import YamlMapping, parse_yaml_file
-from rke2_acceptance.components.preconditions.ansible_hosts import AnsibleHost, parse_ansible_hosts
+from rke2_acceptance.components.preconditions.ansible_hosts import parse_ansible_hosts
 from rke2_acceptance.components.preconditions.bastion import get_bastion_hosts_json_path
 
 if TYPE_CHECKING:
@@ -109,10 +109,16 @@ def _query_groups(observer: Observer, location: CheckoutLocation, host: str) -> 
         path = str(observer.cluster.controller.get("hosts_json", default_path))
     request = observer.command_on(location.host, f"cat {quote_path(path)}")
     result = yield replace(request, secret=True, is_batched=True)
-    hosts: tuple[AnsibleHost, ...] = observer.or_placeholder(
-        lambda: parse_stdout(require_success(result), parse_ansible_hosts, quote=False), ()
-    )
-    return [group for item in hosts if item.name == host for group in item.groups] or ["ungrouped"]
+
+    def list_groups() -> list[str]:
+        for item in parse_stdout(require_success(result), parse_ansible_hosts, quote=False):
+            if item.name == host:
+                return list(item.groups) or ["ungrouped"]
+        message = f"{host} is missing from {excerpt(path)}, so its group variables are unknown"
+        hint = Fix("render that file again, or correct the gateway's name in the suite's inventory")
+        raise InconclusiveError(Finding(message, where=location.host, hint=hint))
+
+    return observer.or_placeholder(list_groups, ["ungrouped"])
 
 
 def _find_files(paths: Sequence[str], stem: str) -> list[str]:

@@ -93,6 +93,8 @@ step_lift() {
     if [ -e "$HERE/reset-$RUN" ]; then
         mark reset restored && start
     elif [ "$1" ] && [ ! -e "$HERE/sealed-$RUN" ]; then
+        ! ls $HERE | grep -qE '^(sealed|reset)-' ||
+            refuse "$NODE is sealed by another run than $RUN: nothing was changed"
         echo "$NODE has no seal of run $RUN left to lift: nothing was changed"
     else
         mv -T "$ASIDE" "$DATA/db.before-$RUN" && sync $DATA && mark sealed spare && start

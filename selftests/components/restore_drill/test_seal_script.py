@@ -197,6 +197,11 @@ def test_a_printed_lift_changes_nothing_the_second_time(server, files):
     assert server.run("lift cp1", files, NODE="cp1") == (0, files, [])
 
 
+@pytest.mark.parametrize("mark", ["seal/sealed-other", "seal/reset-other"])
+def test_the_printed_lift_of_an_earlier_run_does_not_succeed_on_a_sealed_node(server, mark):
+    assert server.run("lift cp1", {mark}, NODE="cp1") == (75, {mark}, [])
+
+
 @pytest.mark.parametrize("keep_commands", [True, False])
 @pytest.mark.parametrize("template", ["{}", "on cp1: `{}`", "if it is healthy, on cp1: {}"])
 def test_the_console_keeps_a_printed_command_on_one_line(servers, template, keep_commands):

@@ -396,17 +396,19 @@ class ControlPlaneOutage(Drill):
         return avoid_leader(candidates, self._leader, self._may_stop)
 
     def _may_stop(self, node: Node) -> bool:
-        """Return whether the server is known to have no obstacle."""
+        """Return whether the server is known to have no obstacle, and record one that it has."""
         # Warnings matter only for the chosen server, which the engine measures again.
         context = replace(self.context, log=lambda *_, **_fields: True, add_note=lambda _: None)
         try:
             context.require_may_go_down([node], self._disruption_kind)
-            return not (
-                check_server_ports_open(self.ports.for_node(node))
-                or check_killall_unmounts_no_volume(node, context.cluster, context.client)
-            )
-        except (DrillRefusedError, InconclusiveError):
-            return False
+            obstacles: Sequence[str] = check_server_ports_open(self.ports.for_node(node))
+            if not obstacles:
+                obstacles = check_killall_unmounts_no_volume(node, context.cluster, context.client)
+        except (DrillRefusedError, InconclusiveError) as error:
+            obstacles = [str(error)]
+        if obstacles:
+            context.record_fact(f"passed over {node.name}", Finding(obstacles[0]).observed)
+        return not obstacles
 
     def _add_leader_to_messages(self) -> None:
         """Say whether the target is etcd's leader, which would explain a long outage."""

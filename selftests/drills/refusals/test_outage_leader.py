@@ -64,6 +64,7 @@ def test_the_leader_is_chosen_if_the_other_server_has_an_obstacle(add_obstacle):
     add_obstacle(hosts)
     assert choose_target(hosts) == CP02
     assert hosts.notes == []
+    assert hosts.facts[f"passed over {CP03}"]
 
 
 def test_another_etcd_member_is_preferred_to_a_server_without_etcd():

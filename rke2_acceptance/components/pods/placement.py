@@ -146,7 +146,10 @@ def _get_untolerated_reason(pod: Pod, cluster: Cluster) -> str:
     is_replica = not {"ReplicaSet", "StatefulSet"}.isdisjoint(pod.owners)
     names_taint = any(toleration.key for toleration in tolerations)
     if is_replica and not names_taint and not _is_add_on_namespace(pod.namespace, cluster):
-        return "it belongs to no known add-on, and tolerates the taint only without naming its key"
+        return (
+            "it tolerates the taint only without naming its key, and its namespace is neither a "
+            "known add-on's nor in `health.platform_namespaces`"
+        )
     return ""
 
 

@@ -25,6 +25,7 @@ API_ONLY_FIELD = "api_only"  # in the `run-start` line and the facts of a run wi
 API_IDENTITY_PREFIX = "api:"  # stands for the CA in the identity that such a run reads
 ACCEPTED_FIELD = "accepted"  # in an acceptance's `deviation` line, and in later `gate` lines
 ACCEPTED_LINES_FIELD = "accepted_lines"  # the numbers of the `gate` lines that the former accepts
+LOST_BASTION_FIELD = "lost_bastion"  # in `found`, if a gate has found nothing else
 REFUSED_FACT = "earlier verdict stands"  # in the facts of a drill that was refused
 CANCELLED_FACT = "interrupted before the fault"  # beside the former, if nothing is open
 _LOGGED_VERDICTS = {

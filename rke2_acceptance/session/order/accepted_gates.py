@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
 from typing import TYPE_CHECKING
 
 from rke2_acceptance.cluster.queries.findings import Finding, Hint
 from rke2_acceptance.records.applylog.declarations import DIGEST_FACT
 from rke2_acceptance.records.applylog.errors import LedgerError
 from rke2_acceptance.records.applylog.state import acceptances
+from rke2_acceptance.records.applylog.state.gate_status import StatusEvaluator
 from rke2_acceptance.records.report.advice import make_command_formatter
 from rke2_acceptance.session.fault_identities import describe_change
 from rke2_acceptance.session.outcomes import decide_verdict
@@ -27,34 +29,38 @@ def find_lasting_acceptance(run: RunState, attempt: GateAttempt) -> Acceptance |
     if not attempt.gate.acceptable:
         return None
     try:
-        earlier = run.ledger.read().current.get_records(run.identity).get(attempt.key)
+        current = run.ledger.read().current
+        latest = current.get_records(run.identity).get(attempt.key)
+        earlier = latest and (current.get_displaced(latest) or latest)
         if earlier is None or earlier.acceptance is None:
             return None
-        difference = next(_list_differences(run, attempt, earlier), None)
+        verdict, _ = decide_verdict(attempt)
+        result = replace(earlier, verdict=verdict, found=serialize_failure(attempt, run.cluster))
+        difference = next(_list_differences(run, attempt, earlier, result), None)
     except LedgerError as error:
         run.log_error = str(error)
         return None
-    if difference:
+    if difference and not current.has_only_lost_connection(result):
         run.add_note(f"the acceptance of {attempt.key} has ended, because {difference}")
-        return None
-    return earlier.acceptance
+    return None if difference else earlier.acceptance
 
 
-def _list_differences(run: RunState, attempt: GateAttempt, earlier: GateRecord) -> Iterator[str]:
+def _list_differences(
+    run: RunState, attempt: GateAttempt, earlier: GateRecord, result: GateRecord
+) -> Iterator[str]:
     """Yield each reason to doubt that the attempt shows the failure that was accepted."""
-    found = serialize_failure(attempt, run.cluster)
-    verdict, _ = decide_verdict(attempt)
     if attempt.interrupted:
         yield "the gate was interrupted"
-    if verdict is not earlier.measured_verdict:
+    if result.verdict is not earlier.measured_verdict:
         yield "its findings have changed"
-    if change := describe_change(earlier.found, found):
+    if change := describe_change(earlier.found, result.found):
         yield change
     if acceptances.get_plan_digest(attempt.facts) != acceptances.get_plan_digest(earlier.facts):
         yield "it was given for a plan with another SHA-256"
     if attempt.facts.get(DIGEST_FACT) != earlier.facts.get(DIGEST_FACT):
         yield "the gate's test was edited"
-    if not run.gate_statuses.get_status(attempt.key).is_satisfied:
+    evaluator = StatusEvaluator(run.ledger.read(), run.graph, for_reports=True)
+    if not evaluator.get_status(attempt.key).is_satisfied:
         yield "the accepted verdict no longer counts"
     if attempt.gate.drill and not acceptances.has_recovered(attempt.gate, run.ledger.read()):
         yield "the cluster has not recovered"

@@ -25,6 +25,7 @@ from rke2_acceptance.records.applylog.state.acceptances import (
     AcceptanceRefusedError,
     list_records_to_accept,
 )
+from rke2_acceptance.records.applylog.state.gate_status import list_gate_statuses
 from rke2_acceptance.records.report.console import format_done_lines, format_status_lines
 from rke2_acceptance.records.report.findings import summarize_findings
 from rke2_acceptance.records.report.pages.render import write_log_page
@@ -395,3 +396,50 @@ def test_diagnosis_and_repair_keep_their_labels_in_the_log(site):
     _, rows = summarize_findings([site.ledger.read().current.records["E.0"]])
     assert rows["diagnose"] == ["read", "this"]
     assert rows["fix"] == ["repair it"]
+
+
+def lose(site, gate_id, host="wetopi-ops01", *others):
+    finding = Finding("is unreachable", where=host, code=FindingCode.SSH_UNREACHABLE)
+    return site.measure(gate_id, finding, *others, error=InconclusiveError)
+
+
+def get_reported_verdict(site, key):
+    statuses = list_gate_statuses(site.ledger.read())
+    return next(status.record.verdict for status in statuses if status.key == key)
+
+
+@pytest.mark.parametrize(
+    ("gate_id", "arguments", "verdict"),
+    [
+        ("E.0", (), Verdict.PASS),
+        ("E.0", ("rke-cp02",), Verdict.UNKNOWN),
+        ("E.0", ("wetopi-ops01", "unexpected output"), Verdict.UNKNOWN),
+        ("W-1", (), Verdict.UNKNOWN),
+    ],
+)
+def test_losing_only_the_bastion_replaces_no_verdict(site, gate_id, arguments, verdict):
+    site.measure(gate_id)
+    assert lose(site, gate_id, *arguments) is Verdict.UNKNOWN
+    assert get_reported_verdict(site, gate_id) is verdict
+    assert not site.get_status(gate_id).is_satisfied
+
+
+def test_a_failure_outlasts_the_loss_of_the_bastion(site):
+    site.measure("E.0", "wrong")
+    lose(site, "E.0")
+    assert site.get_status("E.0").record.verdict is Verdict.FAIL
+
+
+@pytest.mark.parametrize("is_identified", [True, False])
+@pytest.mark.parametrize(("fault", "verdict"), [("wrong", "ACCEPTED"), ("worse", "FAIL")])
+def test_an_acceptance_outlasts_a_lost_connection(site, is_identified, fault, verdict):
+    site.measure("0.5", "wrong")
+    assert not site.accept("0.5")
+    if not is_identified:
+        site.ledger.append(LineKind.IDENTITY, identity=None, reason="the bastion is down")
+    for _ in range(2):
+        assert lose(site, "0.5") is Verdict.UNKNOWN
+    assert not site.get_status("0.5").is_satisfied
+    assert "has ended" not in str(site.run.notes)
+    site.ledger.append(LineKind.IDENTITY, identity="one")
+    assert site.measure("0.5", fault) == verdict

@@ -192,8 +192,8 @@ class StatusEvaluator:
                 gate, node, latest, self._explain_ignored_record(latest) if latest else None
             )
         is_current = key in self._current.records
-        earlier = self._historical.displaced.get(key) if self._for_reports else None
-        if earlier and is_current and record.verdict is Verdict.UNKNOWN:
+        earlier = self._historical.get_displaced(record) if self._for_reports else None
+        if earlier and is_current:
             is_current = key in self._current.displaced
             return replace(self._evaluate(gate, earlier, is_current=is_current), unreached=record)
         return self._evaluate(gate, record, is_current=is_current)

@@ -4,6 +4,12 @@ from collections.abc import Collection
 from enum import StrEnum
 from typing import Final
 
+END_THE_SPLIT: Final = (
+    "There is more than one etcd cluster, so change nothing until you have chosen the one to keep. "
+    "`rke2-acceptance health H10` shows how."
+)
+"""What is printed instead of a repair while etcd is split."""
+
 
 class Effect(StrEnum):
     """What following a repair does. While a restore is open, only harmless repairs are printed."""

@@ -13,7 +13,7 @@ from rke2_acceptance.cluster.queries.kube.lists import get_nodes, get_pods
 from rke2_acceptance.cluster.queries.query import run_query
 from rke2_acceptance.cluster.queries.results import ParseError, Unknown
 from rke2_acceptance.common.findings.causes import Cause
-from rke2_acceptance.common.findings.repairs import Effect, Precondition, Premise
+from rke2_acceptance.common.findings.repairs import END_THE_SPLIT, Effect, Precondition, Premise
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.components.etcd.clusters import MAY_DROP_MEMBER, EtcdClusters
 from rke2_acceptance.components.etcd.majority import count_quorum
@@ -38,10 +38,6 @@ _Measurement: TypeAlias = "Callable[[Context, Sequence[Node]], bool]"
 _HARMLESS: Final = frozenset({Effect.HARMLESS})
 _NEEDS_SPARE_QUORUM: Final = frozenset({Effect.STOPS_NODE, Effect.RUNS_KILLALL})
 _ABOUT_CLUSTERS: Final = frozenset({*MAY_DROP_MEMBER, Precondition.OTHER_SERVERS_VOTE})
-END_THE_SPLIT: Final = (
-    "There is more than one etcd cluster, so change nothing until you have chosen the one to keep. "
-    "`rke2-acceptance health H10` shows how."
-)
 _NOT_EXAMINED: Final = Unknown("the script was not examined")
 _WITHOUT_SPARE_QUORUM: Final = (
     "Repair the other etcd servers first if one is down. If there are only two, or all have this "

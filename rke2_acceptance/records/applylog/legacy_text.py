@@ -53,6 +53,11 @@ _HAZARD_PATTERNS: Final = {
     ),
     Cause.EXPOSED_KEY: "tracked the join token|(token|config) has mode (?![0-7]+00$)",
 }
+_SPLIT_ETCD: Final = re.compile(r"(there are \d+|\d+ separate) etcd clusters")
+_UNMEASURED_REJOIN: Final = re.compile(
+    "that you want to keep, let one server at a time join it again"
+    "|have quorum and this one is down, so it can join again"
+)
 
 
 def parse_copy_location(text: str) -> tuple[str | None, str]:
@@ -83,6 +88,19 @@ def list_hazards(record: GateRecord) -> list[str]:
         for cause, pattern in _HAZARD_PATTERNS.items()
         if any(re.search(pattern, text) for text in texts)
     ]
+
+
+def shows_split_etcd(record: GateRecord) -> bool:
+    """Return whether it found several etcd clusters. Health had no field for that up to 0.9."""
+    return any(
+        entry.get("shows") == Cause.ETCD_SPLIT or _SPLIT_ETCD.match(str(entry.get(_OBSERVED_KEY)))
+        for entry in list_finding_entries(record)
+    )
+
+
+def is_unmeasured_rejoin(step: str) -> bool:
+    """Return whether the step begins a rejoin that a release up to 0.9 gave without a majority."""
+    return bool(_UNMEASURED_REJOIN.search(step))
 
 
 def has_interrupted_result(record: GateRecord) -> bool:

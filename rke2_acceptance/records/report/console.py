@@ -269,7 +269,9 @@ def _format_gate_table(
     for checks, suffix in ((current, ""), (replaced, ", on a cluster that has been replaced")):
         for check in (record for record in checks if record.verdict in FAILING_VERDICTS):
             when = f"{format_age(now - check.started)} ago{suffix}"
-            yield f"check {check.key}: {check.verdict}, {when}: {to_single_line(check.summary)}"
+            # The repair is left to the check's card, which withholds one that is outdated.
+            observed = to_single_line(check.summary).partition("; next: ")[0]
+            yield f"check {check.key}: {check.verdict}, {when}: {observed}"
     yield ""
     for number, note in enumerate(footnotes, start=1):
         yield f"[{number}] {note}"

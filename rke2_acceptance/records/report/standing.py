@@ -28,6 +28,7 @@ from rke2_acceptance.records.report.drill_advice import describe_leftover
 from rke2_acceptance.records.report.health.cards import build_health_cards, has_health_cards
 from rke2_acceptance.records.report.open_items import OpenItem
 from rke2_acceptance.records.report.rolls import describe_roll
+from rke2_acceptance.records.report.stored_repairs import withhold_outdated_repairs
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
@@ -225,7 +226,7 @@ def _build_dated_cards(
         has_times = card.status is CardStatus.FROZEN or card.status.is_about_undo
         for record in () if has_times else card.records[:1]:
             card.rows = {"as of": [_format_record_date(record, log)]} | card.rows
-    return cards
+    return withhold_outdated_repairs(cards)
 
 
 def build_failure_cards(records: Sequence[GateRecord], log: LogState) -> list[Card]:

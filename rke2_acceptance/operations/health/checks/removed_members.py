@@ -75,9 +75,9 @@ def _describe_rejoin(ctx: HealthContext, node: Node, member: Node) -> Finding:
     url = f"https://{Endpoint(address, ctx.cluster.network.supervisor_port)}"
     database = f"{ctx.query(Installation).get_data_dir(node)}/server/db/etcd"
     preparation = (
-        f"If {member.name} has the data that you want to keep, let one server at a time join it "
-        f"again. First set `server: {url}` in RKE2's configuration on {name}, which could "
-        "otherwise found an empty cluster."
+        f"Most servers vote in the cluster of {member.name}, which has this server's Node. If it "
+        f"has the data that you want to keep, let one server at a time join it. First set `server: "
+        f"{url}` in RKE2's configuration on {name}, which could otherwise found an empty cluster."
     )
     steps = (
         preparation,

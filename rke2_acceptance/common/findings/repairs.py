@@ -57,6 +57,8 @@ class Precondition(StrEnum):
     """That cluster has a Node of this name, so it was not founded without this node's data."""
     OTHER_SERVERS_VOTE = "other-servers-vote"
     """All other servers vote in one cluster. Only the replacement of a node may rely on this."""
+    NO_RESTORE_IS_OPEN = "no-restore-is-open"
+    """Lets an open restore, and nothing else, withhold the harmless pointer to a new one."""
     PORTS_ARE_NOT_BLOCKED = "ports-are-not-blocked"
     INSTALLER_IS_IDLE = "installer-is-idle"
     POD_LACKS_NETWORK = "pod-lacks-network"

@@ -32,6 +32,13 @@ if TYPE_CHECKING:
 
 MAY_DROP_MEMBER: Final = (Precondition.ETCD_HAS_MAJORITY, Precondition.CLUSTER_HAS_NODE)
 """What a repair requires if it drops a server's database, its etcd member or its Node."""
+CHECK_THE_CLUSTER: Final = (
+    "Leave this server's database as it is, because it may be the only copy of your data. Check "
+    "first whether the running cluster has your Nodes and workloads, with `kubectl get nodes,pods "
+    '-A` on one of its servers. If it has, follow "Letting a server join again" in '
+    'docs/troubleshooting.md, and otherwise "Two etcd clusters".'
+)
+"""What to do instead of a rejoin if the running cluster is not known to have the data."""
 _MEMBER_ID_METRIC: Final = "etcd_server_id"
 
 

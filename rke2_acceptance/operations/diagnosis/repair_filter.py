@@ -15,7 +15,11 @@ from rke2_acceptance.cluster.queries.results import ParseError, Unknown
 from rke2_acceptance.common.findings.causes import Cause
 from rke2_acceptance.common.findings.repairs import END_THE_SPLIT, Effect, Precondition, Premise
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
-from rke2_acceptance.components.etcd.clusters import MAY_DROP_MEMBER, EtcdClusters
+from rke2_acceptance.components.etcd.clusters import (
+    CHECK_THE_CLUSTER,
+    MAY_DROP_MEMBER,
+    EtcdClusters,
+)
 from rke2_acceptance.components.etcd.majority import count_quorum
 from rke2_acceptance.components.etcd.spare_quorum import query_etcd_state
 from rke2_acceptance.components.nodes.killall import REPLACE_KILLALL, describe_killall_danger
@@ -52,6 +56,7 @@ _STATEMENTS: Final = {
     Precondition.ETCD_HAS_MAJORITY: "most of the servers vote in one etcd cluster",
     Precondition.CLUSTER_HAS_NODE: "the running cluster has a Node of this name",
     Precondition.OTHER_SERVERS_VOTE: "all other servers vote in one etcd cluster",
+    Precondition.NO_RESTORE_IS_OPEN: "no restore is open",
     Precondition.PORTS_ARE_NOT_BLOCKED: "this node reaches the other servers",
     Precondition.INSTALLER_IS_IDLE: "the chart's job has failed and is not running Helm now",
     Precondition.POD_LACKS_NETWORK: "a pod on a Ready node is still waiting for its network",
@@ -131,6 +136,9 @@ def _find_objection(step: Fix, situation: Situation) -> tuple[str, ...]:
     if Precondition.ETCD_HAS_MAJORITY in missing:
         # Without a majority, no cluster was asked for its Nodes.
         missing = [item for item in missing if item is not Precondition.CLUSTER_HAS_NODE]
+    elif Precondition.CLUSTER_HAS_NODE in missing and Effect.DELETES in step.effects:
+        # Only the operator knows whether the Node was deleted, or the cluster was founded anew.
+        missing, otherwise = [Precondition.CLUSTER_HAS_NODE], CHECK_THE_CLUSTER
     if missing:
         statements = " and that ".join(_STATEMENTS[required] for required in missing)
         reason = f"it could not be confirmed that {statements}"
@@ -235,6 +243,8 @@ def filter_findings(
         is_split = not has_chosen and is_etcd_split(is_urgent=is_urgent)
         is_tenant = is_tenant_namespace(finding.namespace, ctx.cluster.platform_namespaces)
         is_restore_open = ctx.has_open_restore or measure(_is_restore_open, nodes, is_urgent)
+        if not is_restore_open:
+            confirmed.add(Precondition.NO_RESTORE_IS_OPEN)
         situation = Situation(
             is_restore_open, confirmed, is_about_tenant=is_tenant, is_etcd_split=is_split
         )

@@ -18,7 +18,7 @@ from rke2_acceptance.cluster.queries.known_causes import get_cause
 from rke2_acceptance.cluster.queries.query import run_query
 from rke2_acceptance.common.findings.repairs import Precondition
 from rke2_acceptance.common.findings.verdicts import CheckFailedError, InconclusiveError, Verdict
-from rke2_acceptance.components.etcd.clusters import MAY_DROP_MEMBER
+from rke2_acceptance.components.etcd.clusters import CHECK_THE_CLUSTER, MAY_DROP_MEMBER
 from rke2_acceptance.components.etcd.etcd import Member
 from rke2_acceptance.components.etcd.leftovers import LeftoverMember
 from rke2_acceptance.operations.diagnosis.repair_filter import filter_findings
@@ -37,7 +37,7 @@ from rke2_acceptance.records.report.health.page import render_health_page
 from rke2_acceptance.records.report.layout import format_card
 from rke2_acceptance.session.examining import Examiner
 from rke2_acceptance.session.outcomes import GateAttempt
-from selftests.operations.health.harness import fault
+from selftests.operations.health.harness import delete, fault
 from selftests.operations.health.test_outages import remove_member
 from selftests.operations.rolls.harness import serve_roll
 from selftests.passed import NODES
@@ -170,6 +170,16 @@ def test_no_repair_loses_data_without_its_precondition(tmp_path, monkeypatch, st
         assert [name for name, text in outputs.items() if can_lose_data(text)] == []
     if state == "lost quorum":
         assert "restore before" in render_outputs(records, monkeypatch)["console"]
+
+
+def test_a_server_whose_node_was_deleted_is_told_once_what_to_check_first(tmp_path):
+    with serve_roll(tmp_path) as lab:
+        lab.apply(*REMOVED, delete("Node", name=SERVER))
+        records = [run_check(lab, check, tmp_path) for check in ("H10", "H13")]
+    for selected in (records, records[:1], records[1:]):
+        (card,) = build_health_cards(selected, LogState())
+        (notice,) = (step for step in card.rows["fix"] if "is not shown" in step)
+        assert notice.endswith(CHECK_THE_CLUSTER)
 
 
 def test_a_server_that_a_healthy_cluster_has_removed_gets_its_steps(tmp_path, monkeypatch):

@@ -35,6 +35,7 @@ from rke2_acceptance.operations.diagnosis.repair_filter import (
     filter_repair,
 )
 from rke2_acceptance.operations.disruption.acceptances import offer_acceptance
+from rke2_acceptance.operations.health.checks import quorum
 from rke2_acceptance.records.applylog.explanations import join_restart
 from rke2_acceptance.session.gate_advice import filter_gate_advice
 from rke2_acceptance.session.outcomes import GateAttempt
@@ -313,6 +314,15 @@ def test_nothing_is_changed_while_etcd_is_split(world, advice, is_withheld):
     assert END_THE_SPLIT not in advise(world, finding)
     world.clusters = ["one", "another"]
     assert (advise(world, finding) == (END_THE_SPLIT,)) is is_withheld
+
+
+def test_a_split_leaves_the_pointer_to_a_restore(world):
+    steps = (Fix("Start the others."), quorum._KEEP_DATA_OR_RESTORE)
+    finding = Finding("no quorum", code="H10.quorum", where="etcd", fix=steps)
+    world.clusters = ["one", "another"]
+    assert advise(world, finding) == (END_THE_SPLIT, steps[1])
+    world.guarded = {SERVERS[0]}
+    assert advise(world, finding) == (FOLLOW_THE_RESTORE,)
 
 
 def test_no_setting_is_corrected_while_etcd_is_split():

@@ -23,7 +23,7 @@ etcd-duplicate-name:
     steps: &rejoin-steps 'Most servers vote in a cluster that has this Node, and this member is down, so it can join again: take a snapshot on another server, run rke2-killall.sh on this one, check that nothing listens on port 2380, and delete its Node. If `etcdctl member list` still has its member, remove that member by its ID. Move its server/db aside, make sure that `server` and `token` lead to the others, and start RKE2.'
     effects: [runs-killall, changes-etcd, deletes, starts]
     requires: [member-is-down, peers-have-quorum, etcd-has-majority, cluster-has-node, ports-are-not-blocked, node-is-not-ready]
-    otherwise: &keep-etcd Leave etcd's data and members as they are, and bring back any other server that is down. If this server's Node was deleted, see "Letting a server join again" in docs/troubleshooting.md. Only if no server has intact data, see `rke2-acceptance restore --help`.
+    otherwise: &keep-etcd Leave etcd's data and members as they are, and bring back any other server that is down. Only if no server has intact data, see `rke2-acceptance restore --help`.
 etcd-member-removed:
   match: ['member has been permanently removed', 'this node has been removed from the cluster']
   logs: [journal, etcd]

@@ -12,6 +12,7 @@ from rke2_acceptance.cluster.queries.host.units import format_unit_hint
 from rke2_acceptance.cluster.queries.kube.lists import get_first_page, get_objects
 from rke2_acceptance.cluster.queries.kube.nodes import Lease
 from rke2_acceptance.cluster.queries.subjects import Kind, Subject
+from rke2_acceptance.common.findings.repairs import Effect, Precondition
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.components.etcd.majority import count_quorum
 from rke2_acceptance.components.etcd.members import EtcdMembers, EtcdMetrics
@@ -30,12 +31,18 @@ UNREACHABLE_CAUSE: Final = "etcd unreachable"
 _DO_NOT_RESET: Final = Fix(
     "Do not remove a member or reset the cluster while the others can be brought back."
 )
-_RESTORE: Final = Fix("If no server has intact data, see `rke2-acceptance restore --help`.")
+_RESTORE: Final = Fix(
+    "If no server has intact data, see `rke2-acceptance restore --help`.",
+    Effect.HARMLESS,
+    requires=[Precondition.NO_RESTORE_IS_OPEN],
+)
 _KEEP_DATA_OR_RESTORE: Final = Fix(
     "If a majority is lost for good, power off the lost servers and run "
     "`rke2-acceptance restore before`. It prints the command with --keep-data, which keeps a "
     "survivor's data. Restore a snapshot only if no server has intact data, because that loses "
-    "all later writes."
+    "all later writes.",
+    Effect.HARMLESS,
+    requires=[Precondition.NO_RESTORE_IS_OPEN],
 )
 
 

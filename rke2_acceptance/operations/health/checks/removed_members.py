@@ -12,7 +12,7 @@ from rke2_acceptance.cluster.queries.results import require_executed
 from rke2_acceptance.cluster.transport.adaptation import DATA_DIR
 from rke2_acceptance.common.findings.repairs import Effect
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
-from rke2_acceptance.components.etcd.clusters import MAY_DROP_MEMBER
+from rke2_acceptance.components.etcd.clusters import CHECK_THE_CLUSTER, MAY_DROP_MEMBER
 from rke2_acceptance.components.etcd.etcd import Etcd, MemberList, find_member_nodes
 from rke2_acceptance.components.nodes.installation import Installation
 from rke2_acceptance.operations.diagnosis import causes
@@ -23,11 +23,6 @@ if TYPE_CHECKING:
     from rke2_acceptance.cluster.inventory.cluster import Node
     from rke2_acceptance.operations.health.context import HealthContext
 
-_CHECK_FIRST: Final = (
-    "Leave this server's database as it is, because it may be the only copy of your data. Check "
-    'first whether the running cluster has your Nodes and workloads. If it has, follow "Letting '
-    'a server join again" in docs/troubleshooting.md, and otherwise "Two etcd clusters".'
-)
 _EFFECTS: Final = (Effect.STARTS, Effect.DELETES, Effect.CHANGES_ETCD)
 
 
@@ -95,7 +90,8 @@ def _describe_rejoin(ctx: HealthContext, node: Node, member: Node) -> Finding:
             "its member was removed, or that cluster was reset or founded anew",
         ),
         fix=[
-            Fix(step, *_EFFECTS, requires=MAY_DROP_MEMBER, otherwise=_CHECK_FIRST) for step in steps
+            Fix(step, *_EFFECTS, requires=MAY_DROP_MEMBER, otherwise=CHECK_THE_CLUSTER)
+            for step in steps
         ],
         cause=causes.etcd_member_cause(name),
     )

@@ -25,6 +25,7 @@ from rke2_acceptance.operations.diagnosis.repair_filter import filter_findings
 from rke2_acceptance.operations.health.checks import etcd, removed_members
 from rke2_acceptance.operations.health.context import HealthContext
 from rke2_acceptance.operations.health.registry import require_health_check, with_path_lookups
+from rke2_acceptance.operations.preflight import join
 from rke2_acceptance.operations.roll_checks import replacement, skips
 from rke2_acceptance.procedures.gates import select_procedure
 from rke2_acceptance.records.applylog.record import GateRecord
@@ -81,6 +82,28 @@ def create_context(lab, check, state=""):
     return HealthContext.without_history(cluster, lab.client, check)
 
 
+def describe_taken_name(lab):
+    """Return preflight's finding for a new machine that has the name of a server."""
+    machine = SimpleNamespace(
+        settings={},
+        identity={"name": SERVER, "id": "another machine"},
+        startup=SimpleNamespace(locate=lambda _: "config.yaml"),
+        address="192.0.2.9",
+        has_settings=True,
+    )
+    rule = join.check_name_is_free(lab.cluster, machine)
+    requests = next(rule)
+    responses = lab.client.send(requests)
+    finding = rule.send([responses[request] for request in requests])
+    return finding.copy_with(code=f"preflight.{finding.code}", where="new-server")
+
+
+def list_helm_repairs():
+    """Return a finding with each repair that deletes or rolls back a Helm release's record."""
+    causes = [get_cause(name) for name in MEASURED_CAUSES if "etcd" not in name]
+    return [Finding("stuck", fix=cause.list_steps()) for cause in causes]
+
+
 def list_repairs(lab):
     """Return a finding with each repair that drops a database, a member or a server's Node."""
     ctx = with_path_lookups(create_context(lab, "H10"))
@@ -98,14 +121,15 @@ def list_repairs(lab):
     return [
         removed_members._describe_rejoin(ctx, node, lab.cluster.node(FIRST)),
         etcd._describe_leftover(ctx, leftover, Finding("extra", code="H10.member")),
+        describe_taken_name(lab),
         *(Finding("broken", where=SERVER, fix=fix) for fix in steps),
     ]
 
 
-def filter_repairs(lab, findings, state=""):
-    """Return the steps that are left if everything is confirmed that is not about the clusters."""
+def filter_repairs(lab, findings, state="", unconfirmed=()):
+    """Return the steps that are left if all else is confirmed that is not about the clusters."""
     ctx = with_path_lookups(create_context(lab, "H10", state))
-    filtered = filter_findings(findings, ctx, set(Precondition) - ABOUT_CLUSTERS)
+    filtered = filter_findings(findings, ctx, set(Precondition) - {*ABOUT_CLUSTERS, *unconfirmed})
     return [" ".join(list_repair_steps(finding)) for finding in filtered]
 
 
@@ -163,6 +187,12 @@ def test_no_repair_loses_data_without_its_precondition(tmp_path, monkeypatch, st
         lab.apply(*STATES[state])
         lab.client.clear_cache()
         assert list(filter(can_lose_data, filter_repairs(lab, repairs, state))) == []
+        helm = list_helm_repairs()
+        busy = filter_repairs(lab, helm, state, [Precondition.INSTALLER_IS_IDLE])
+        assert list(map(can_lose_data, busy)) == [False, False]
+        # These only change what the API that has answered stores, so they need no majority.
+        idle = filter_repairs(lab, helm, state)
+        assert list(map(can_lose_data, idle)) == [state != "split"] * 2
         checks = ["H16"] if state == "only a kubeconfig" else ["H8", "H10", "H13"]
         records = [run_check(lab, check, tmp_path, state) for check in checks]
     for selected in (records, *([record] for record in records)):

@@ -226,7 +226,7 @@ def _build_dated_cards(
         has_times = card.status is CardStatus.FROZEN or card.status.is_about_undo
         for record in () if has_times else card.records[:1]:
             card.rows = {"as of": [_format_record_date(record, log)]} | card.rows
-    return withhold_outdated_repairs(cards)
+    return withhold_outdated_repairs(cards, lambda current: build_failure_cards(current, log))
 
 
 def build_failure_cards(records: Sequence[GateRecord], log: LogState) -> list[Card]:

@@ -4,7 +4,7 @@ The log has only the text of a repair, which the filter judged when it was store
 loses all its steps, and running its check again lets the filter judge them anew.
 """
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from typing import Final
 
 from rke2_acceptance.common.findings.repairs import END_THE_SPLIT
@@ -24,21 +24,29 @@ _UNMEASURED: Final = (
 )
 
 
-def withhold_outdated_repairs(cards: Sequence[Card]) -> list[Card]:
+def withhold_outdated_repairs(
+    cards: Sequence[Card], build_cards: Callable[[Sequence[GateRecord]], list[Card]]
+) -> list[Card]:
     """Replace the repairs that may be unsafe now, and put the card of a split etcd first."""
     records = [record for card in cards for record in card.records]
     splits = list(filter(shows_split_etcd, records))
-    outages = list(filter(_shows_lost_quorum, records))
+    faults = splits or list(filter(_shows_lost_quorum, records))
     for card in cards:
         # An undo, a restore and the cleanup STOP decide their own steps.
-        if card.is_urgent or find_run_kind(record.gate for record in card.records):
+        is_exempt = card.is_urgent or find_run_kind(record.gate for record in card.records)
+        if is_exempt or not card.rows.get("fix"):
             continue
-        if any(map(is_unmeasured_rejoin, card.rows.get("fix", ()))):
+        current = [record for record in card.records if not _is_from_earlier_run(record, faults)]
+        if len(current) < len(card.records):
+            # The card of the fault itself also has the repairs of its earlier symptoms.
+            own = (
+                rebuilt.rows.get("fix", [])
+                for rebuilt in (build_cards(current) if current else ())
+                if rebuilt.headline == card.headline
+            )
+            card.rows["fix"] = next(own, []) or [END_THE_SPLIT if splits else _QUORUM_WAS_LOST]
+        if any(map(is_unmeasured_rejoin, card.rows["fix"])):
             card.rows["fix"] = [END_THE_SPLIT if splits else _UNMEASURED]
-        elif _is_advice_older(card, splits):
-            card.rows["fix"] = [END_THE_SPLIT]
-        elif _is_advice_older(card, outages):
-            card.rows["fix"] = [_QUORUM_WAS_LOST]
     if not splits:
         return list(cards)
     return sorted(
@@ -51,12 +59,7 @@ def _shows_lost_quorum(record: GateRecord) -> bool:
     return any(entry.get("code") == "H10.quorum" for entry in list_finding_entries(record))
 
 
-def _is_advice_older(card: Card, faults: Sequence[GateRecord]) -> bool:
-    """Return whether the card is about something else, and has a repair from an earlier run."""
-    if not card.rows.get("fix") or any(record in faults for record in card.records):
-        return False
-    return any(
-        record.run != fault.run and (record.seq or 0) < (fault.seq or 0)
-        for record in card.records
-        for fault in faults
-    )
+def _is_from_earlier_run(record: GateRecord, faults: Sequence[GateRecord]) -> bool:
+    """Return whether a run that did not see these faults stored the record before one of them."""
+    is_earlier = any((record.seq or 0) < (fault.seq or 0) for fault in faults)
+    return is_earlier and all(record.run != fault.run for fault in faults)

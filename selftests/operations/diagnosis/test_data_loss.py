@@ -28,11 +28,13 @@ from rke2_acceptance.operations.health.registry import require_health_check, wit
 from rke2_acceptance.operations.preflight import join
 from rke2_acceptance.operations.roll_checks import replacement, skips
 from rke2_acceptance.procedures.gates import select_procedure
-from rke2_acceptance.records.applylog.record import GateRecord
+from rke2_acceptance.records.applylog.health.results import get_findings
+from rke2_acceptance.records.applylog.record import GateRecord, LineKind
 from rke2_acceptance.records.applylog.state.log_state import LogState
 from rke2_acceptance.records.monitoring import publish
 from rke2_acceptance.records.monitoring.result import build_result
 from rke2_acceptance.records.monitoring.state import MonitoringState, update_findings
+from rke2_acceptance.records.report.console import format_status_lines
 from rke2_acceptance.records.report.health.cards import build_health_cards
 from rke2_acceptance.records.report.health.page import render_health_page
 from rke2_acceptance.records.report.layout import format_card
@@ -43,6 +45,7 @@ from selftests.operations.health.test_outages import remove_member
 from selftests.operations.rolls.harness import serve_roll
 from selftests.passed import NODES
 from selftests.project.test_data_loss_census import MEASURED_CAUSES, can_lose_data
+from selftests.records.applylog.log_builder import IDENTITY, LogBuilder
 
 pytestmark = pytest.mark.thorough
 
@@ -222,6 +225,23 @@ def test_a_server_that_a_healthy_cluster_has_removed_gets_its_steps(tmp_path, mo
     for record in records:
         outputs = render_outputs([record], monkeypatch)
         assert all(can_lose_data(outputs[name]) for name in ("console", "json", "page"))
+
+
+@pytest.mark.parametrize(
+    ("state", "advice"), [("split", "snapshot of each"), ("lost quorum", "restore before")]
+)
+def test_status_drops_the_steps_to_rejoin_that_an_earlier_run_stored(tmp_path, state, advice):
+    story = LogBuilder().bind()
+    with serve_roll(tmp_path) as lab:
+        for check, changes in (("H13", REMOVED), ("H10", STATES[state][len(REMOVED) :])):
+            lab.apply(*changes)
+            record = run_check(lab, check, tmp_path)
+            entries = [{"code": row.code, "seen": row.observed} for row in get_findings(record)]
+            fields = replace(record, found={"findings": entries}).to_fields()
+            story.add(LineKind.CHECK, run=check, identity=IDENTITY, **fields)
+            status = " ".join("\n".join(format_status_lines(story.log, NOW, show_all=True)).split())
+            assert can_lose_data(status) is (check == "H13")
+    assert advice in status
 
 
 @pytest.mark.parametrize("changes", [[], [share_cluster_id]], ids=["two IDs", "one ID"])

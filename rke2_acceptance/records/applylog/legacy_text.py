@@ -91,11 +91,9 @@ def list_hazards(record: GateRecord) -> list[str]:
 
 
 def shows_split_etcd(record: GateRecord) -> bool:
-    """Return whether it found several etcd clusters. Health had no field for that up to 0.9."""
-    return any(
-        entry.get("shows") == Cause.ETCD_SPLIT or _SPLIT_ETCD.match(str(entry.get(_OBSERVED_KEY)))
-        for entry in list_finding_entries(record)
-    )
+    """Return whether it found several etcd clusters. The row of a health check has no field for it."""
+    texts = (str(entry.get(_OBSERVED_KEY)) for entry in list_finding_entries(record))
+    return Cause.ETCD_SPLIT in list_hazards(record) or any(map(_SPLIT_ETCD.match, texts))
 
 
 def is_unmeasured_rejoin(step: str) -> bool:

@@ -10,19 +10,19 @@ from selftests.records.applylog.log_builder import AT, IDENTITY, LogBuilder, bui
 
 MOVE = "on rke-cp03: sudo mv -T etcd etcd-removed"
 OLD_STEP = "If rke-cp01 has the data that you want to keep, let one server at a time join it again."
-SPLIT = ("H8.member", "several clusters", {"shows": "etcd-split"})
+SPLIT = ("H8.member", "several clusters", {"hazards": ["etcd-split"]})
 OLD_SPLIT = ("H8.member", "there are 2 etcd clusters", {})
 NO_QUORUM = ("H10.quorum", "etcd has lost its quorum", {})
 FULL_DISK = ("H12.disk", "the disk is full", {})
 
 
-def add_failure(story, run, code, message, entry, *, fix=("Its own step.",)):
+def add_failure(story, run, code, message, found, *, fix=("Its own step.",)):
     record = build_record(
         code.partition(".")[0],
         "FAIL",
         f"{message}; next: {fix[-1]}",
         facts={"results": [{"code": code, "subject": run, "message": message, "fix": list(fix)}]},
-        found={"findings": [{"code": code, "seen": message, **entry}]},
+        found={"findings": [{"code": code, "seen": message}], **found},
     )
     return story.add(LineKind.CHECK, run=run, identity=IDENTITY, **record.to_fields())
 

@@ -91,7 +91,7 @@ def list_hazards(record: GateRecord) -> list[str]:
 
 
 def shows_split_etcd(record: GateRecord) -> bool:
-    """Return whether it found several etcd clusters. The row of a health check has no field for it."""
+    """Return whether it found several etcd clusters. Health's rows have no field for that."""
     texts = (str(entry.get(_OBSERVED_KEY)) for entry in list_finding_entries(record))
     return Cause.ETCD_SPLIT in list_hazards(record) or any(map(_SPLIT_ETCD.match, texts))
 

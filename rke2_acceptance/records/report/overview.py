@@ -14,7 +14,7 @@ from rke2_acceptance.records.applylog.state import history
 from rke2_acceptance.records.applylog.state.drills import find_running_drills
 from rke2_acceptance.records.applylog.state.log_state import LogReader, LogState
 from rke2_acceptance.records.report.advice import parse_target_options
-from rke2_acceptance.records.report.standing import compute_standing
+from rke2_acceptance.records.report.standing import Standing, compute_standing
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping
@@ -91,7 +91,7 @@ def _describe_state(log: LogState | None) -> tuple[str, str]:
     if log is None:
         return "log is broken", ""
     standing = compute_standing(log)
-    state = _describe_last_run(log)
+    state = _describe_without_problem(log, standing)
     headline = ""
     if card := standing.leading_card:
         more = len(standing.cards) - 1
@@ -104,11 +104,12 @@ def _describe_state(log: LogState | None) -> tuple[str, str]:
     return state, headline
 
 
-def _describe_last_run(log: LogState) -> str:
+def _describe_without_problem(log: LogState, standing: Standing) -> str:
     """Return a few words about a cluster whose log has no open problem."""
     for run in history.group_by_run(log.lines)[-1:]:
         if run.start and not run.end:
             return "last run not finished"
-        if run.end and run.end.fields.get("status"):
+        if run.end and run.end.fields.get("status") and not standing.is_complete:
             return "last run did not pass"
-    return "no open problem"
+    is_reopened = standing.progress.first_met_at and not standing.is_complete
+    return standing.label if is_reopened else "no open problem"

@@ -70,6 +70,16 @@ def test_every_view_says_what_one_of_them_knows(done, event, text):
     assert "no open problem" not in "".join(format_overview({"lab": log}))
 
 
+def test_the_overview_agrees_that_an_interrupted_run_has_opened_nothing(done):
+    done.add(LineKind.RUN_END, status=2)
+    assert "no open problem" in "".join(format_overview({"lab": done.log}))
+
+
+def test_the_overview_says_that_done_is_no_longer_met(done):
+    done.add(LineKind.STEP, restore="one", step="reset").add(LineKind.RUN_END, status=0)
+    assert "is no longer met" in "".join(format_overview({"lab": done.log}))
+
+
 @pytest.mark.parametrize("key", ["0.8", "B.1"])
 def test_a_lost_connection_replaces_no_verdict_but_admits_nothing(done, key):
     rows = count_met_rows(done)

@@ -5,14 +5,21 @@ gate or an open undo, has to be read before it is given up. The suite itself cha
 """
 
 import shlex
-from collections.abc import Iterator
+import subprocess
+from collections.abc import Iterator, Sequence
 from itertools import count
 from pathlib import Path
 
 from rke2_acceptance.records.applylog.anchors import Verification
-from rke2_acceptance.records.applylog.chain import format_log_command
+from rke2_acceptance.records.applylog.chain import LOG_FILE, GitConflict, format_log_command
+from rke2_acceptance.records.applylog.errors import RecordError
+from rke2_acceptance.records.applylog.holder import find_logged_difference
+from rke2_acceptance.records.applylog.record import LineKind, LogLine
 from rke2_acceptance.records.applylog.state.history import LOG_PAGE_FILE
 from rke2_acceptance.records.report import layout
+
+_PULLED = "FETCH_HEAD"
+_GIT_TIMEOUT_SECONDS = 30
 
 _Step = tuple[str, str]
 """A sentence and the command that carries it out, which may be empty."""
@@ -43,24 +50,29 @@ def _list_steps(verification: Verification) -> Iterator[_Step]:
         "Copy the whole directory aside:",
         f"mkdir -m 700 {_quote(aside)} && cp -a {_quote(folder)} {_quote(aside)}/",
     )
-    if revision := _find_losing_revision(verification, git):
-        whose = "your own log" if verification.conflict else "the log of these reports"
+    if conflict := verification.conflict:
+        kept, lost = _choose_revisions(folder, conflict)
+        revision, whose = shlex.quote(lost), "your own log" if kept == _PULLED else "the pulled log"
+    else:
+        revision, whose = _find_revision_of_reports(verification, git), "the log of these reports"
+    if revision:
         extract = f"{git} archive {revision} . | tar -xf - -C {_quote(copy)}"
         yield (
-            f"Make that copy {whose} again, as Git has it:",
+            f"Make that copy {whose}, as Git has it:",
             f"rm -f {_quote(copy)}/*.html && {extract}",
         )
         yield "See what is open in the copy:", format_log_command("status", copy)
     else:
         yield "Read the reports named above, or run `status` on their log if it still exists.", ""
     yield "Finish its undos and its restore there, because the other log does not know them.", ""
-    if verification.conflict:
-        # Git does not know a report that was never committed, and would leave it behind.
-        move = f"mv {_quote(folder)}/*.html {_quote(aside)}/"
-        yield (
-            "Take the pulled log and its reports, then conclude the pull as `git status` says:",
-            f"{move}; {git} restore --source=FETCH_HEAD --staged --worktree -- .",
-        )
+    if conflict:
+        command = f"{git} restore --source={shlex.quote(kept)} --staged --worktree -- ."
+        choice = "Keep your own log, which has the cluster's current gates"
+        if kept == _PULLED:
+            # Git does not know a report that was never committed, and would leave it behind.
+            command = f"mv {_quote(folder)}/*.html {_quote(aside)}/; {command}"
+            choice = "Take the pulled log and its reports"
+        yield f"{choice}, then conclude the pull as `git status` says:", command
     else:
         paths = " ".join(_quote(folder / name) for name in verification.foreign_reports)
         yield (
@@ -70,10 +82,39 @@ def _list_steps(verification: Verification) -> Iterator[_Step]:
     yield "Repeat the gates that have failed in the copy, because this log may say PASS.", ""
 
 
-def _find_losing_revision(verification: Verification, git: str) -> str:
+def _choose_revisions(folder: Path, conflict: GitConflict) -> tuple[str, str]:
+    """Return the revision whose log is kept, and the one whose log is given up.
+
+    The pulled log is kept unless only the local one is the holder's. Giving that one up would
+    leave a log that is behind the holder's for good.
+    """
+    local = "stash@{0}" if conflict.is_from_stash else "ORIG_HEAD"
+    command = ["git", "-C", str(folder.absolute()), "diff-tree", "--text", "-U0", local, _PULLED]
+    try:
+        diff = subprocess.run(
+            [*command, "--", LOG_FILE],
+            capture_output=True,
+            timeout=_GIT_TIMEOUT_SECONDS,
+            check=True,
+        ).stdout.splitlines()
+        own, pulled = (
+            [LogLine.decode(line[1:]) for line in diff if line.startswith(prefix)]
+            for prefix in (b"-{", b"+{")
+        )
+    except (OSError, subprocess.SubprocessError, RecordError):
+        return _PULLED, local
+    keeps_own = _has_gates_of_holder(own) and not _has_gates_of_holder(pulled)
+    return (local, _PULLED) if keeps_own else (_PULLED, local)
+
+
+def _has_gates_of_holder(lines: Sequence[LogLine]) -> bool:
+    """Return whether these lines have a run of gates that found no other holder of the log."""
+    has_gates = any(line.kind is LineKind.GATE and not line.is_from_roll for line in lines)
+    return has_gates and not find_logged_difference(lines)
+
+
+def _find_revision_of_reports(verification: Verification, git: str) -> str:
     """Return the shell word for the commit that has the losing log, or nothing without Git."""
-    if conflict := verification.conflict:
-        return "'stash@{0}'" if conflict.is_from_stash else "ORIG_HEAD"
     folder = verification.path.parent.absolute()
     # Every run rewrites the page, so only a run's own report identifies a commit.
     reports = [name for name in verification.foreign_reports if name != LOG_PAGE_FILE]

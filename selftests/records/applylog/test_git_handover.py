@@ -11,6 +11,7 @@ from rke2_acceptance.lab.server import Lab, LabSettings
 from rke2_acceptance.records.applylog.anchors import format_anchor_meta_tag, verify_log
 from rke2_acceptance.records.applylog.chain import HEAD_FILE, LOG_FILE
 from rke2_acceptance.records.applylog.errors import LedgerError
+from rke2_acceptance.records.applylog.holder import ADVICE_FIELD
 from rke2_acceptance.records.applylog.ledger import Ledger
 from rke2_acceptance.records.applylog.record import LineKind
 from rke2_acceptance.records.report import command
@@ -75,10 +76,12 @@ def test_git_ignores_only_what_belongs_to_one_workstation(tmp_path):
     assert patterns == ["apply-log.checkpoint", "apply-log.reserve", "*.lock", "restore/"]
 
 
-def run_gate(reports, gate, verdict):
+def run_gate(reports, gate, verdict, *, is_holder=True):
     """Log a run of one gate, with its report and the log's page."""
     ledger = Ledger.open(reports, "prod")
     ledger.append(LineKind.RUN_START, operator="lead")
+    if not is_holder:
+        ledger.append(LineKind.DEVIATION, gate="0", deviation="Ada has it", **{ADVICE_FIELD: "ask"})
     ledger.append(LineKind.GATE, **build_record(gate, verdict).to_fields())
     ledger.append(LineKind.RUN_END)
     for name in (f"{gate}.html", "apply-log.html"):
@@ -98,7 +101,7 @@ def shell(script, directory, *, check=True):
     subprocess.run(["sh", "-c", script], cwd=directory, env=environment, check=check)
 
 
-def fork_through_git(tmp_path, *, commits=True):
+def fork_through_git(tmp_path, *, commits=True, is_holder=True):
     """Return Grace's reports, in which 0.2 has failed while Ada has run 0.5 in hers."""
     ada = tmp_path / "ada" / "our reports"
     grace = tmp_path / "grace" / "our reports"
@@ -107,7 +110,7 @@ def fork_through_git(tmp_path, *, commits=True):
     shell(f"git init -q && {commit} && git clone -q . ../grace", ada.parent)
     run_gate(ada, "0.5", "PASS")
     shell(commit, ada)
-    run_gate(grace, "0.2", "FAIL")
+    run_gate(grace, "0.2", "FAIL", is_holder=is_holder)
     if commits:
         shell(commit, grace)
     return grace
@@ -141,6 +144,16 @@ def test_the_steps_after_a_conflict_show_the_lost_failure(tmp_path, capsys, opti
         Ledger.open(reports, "prod")
     assert "STOP  0.2" in follow_steps(reports, capsys)
     assert_has_adas_log(reports)
+
+
+@pytest.mark.thorough
+@pytest.mark.parametrize("option", ["--no-rebase", "--rebase"])
+def test_the_holder_keeps_her_log_when_she_pulls(tmp_path, capsys, option):
+    grace = fork_through_git(tmp_path, is_holder=False)
+    ada = tmp_path / "ada" / grace.name
+    shell(f"git pull -q {option} ../grace HEAD", ada.parent, check=False)
+    assert "STOP  0.2" in follow_steps(ada, capsys)
+    assert_has_adas_log(ada)
 
 
 @pytest.mark.thorough

@@ -62,6 +62,8 @@ PARTS = {
     "sysctl files": ("for path in /etc/sysctl.conf", ALL_UNKNOWN),
     "etcd's account": ("getent (passwd|group)", ALL_UNKNOWN),
     "etcd's members": ("member list", ALL_NOTED),
+    # Only the repair filter reads these, to look for a second cluster. They decide no finding.
+    "etcd's metrics": (":2381/metrics", (MEASURED, MEASURED, MEASURED)),
     "supervisor": ("curl .* -k .*/cacerts", (UNKNOWN, UNKNOWN, FAIL)),
     "supervisor's certificate": ("curl .*--cacert .*/cacerts", (UNKNOWN, UNKNOWN, NOTED)),
     "image archives": ("agent/images", (UNKNOWN, UNKNOWN, MEASURED)),

@@ -33,7 +33,9 @@ def test_after_a_recovery_only_the_lock_is_left_and_one_command_releases_it(tmp_
         release = NextStep.of(runners.reports).command
         assert release.options.release_lock == f"Grace: run {dead_run} is dead"
         for screen in (recovered.screen, status(runners.reports), runners.run(*C5).screen):
-            assert "the cluster has recovered; only the drill's lock is left" in screen
+            unwrapped = " ".join(screen.split())
+            assert "the cluster has recovered; only the drill's lock is left" in unwrapped
+            assert "has not finished" not in unwrapped
             assert set(commands_in(screen)) == {release}
             assert not mentions_open_undo(screen)
             assert "was killed" not in screen

@@ -60,7 +60,7 @@ def test_files_are_private_and_commands_are_served_until_stdin_closes(served, tm
     for name in ("id_ed25519", "inventory.yaml", "known_hosts", "commands.jsonl"):
         assert stat.S_IMODE((directory / name).stat().st_mode) == 0o600
     assert hello["port"] > 0
-    assert send_command(served, apply="b") == {"ok": True}
+    assert send_command(served, apply="b") == {"ok": True, "left_phase": "0"}
     # The lab has nothing to apply for a phase that a user has declared.
     assert send_command(served, apply="storage") == {"ok": True}
     assert send_command(served, nonsense="b")["ok"] is False
@@ -72,7 +72,7 @@ def test_files_are_private_and_commands_are_served_until_stdin_closes(served, tm
 def test_sigint_is_ignored_and_sigterm_stops_the_lab(served):
     read_reply(served)
     os.killpg(served.pid, signal.SIGINT)
-    assert send_command(served, apply="c") == {"ok": True}
+    assert send_command(served, apply="c") == {"ok": True, "left_phase": "0"}
     os.killpg(served.pid, signal.SIGTERM)
     assert served.wait(60) == 0
 

@@ -128,17 +128,18 @@ def compute_standing(log: LogState) -> Standing:
 
 def _list_unfinished_drills(log: LogState) -> Iterator[OpenItem]:
     """Yield an item for each drill that has not ended, unless its undo is open."""
+    reported_ids = {undo.gate.removesuffix(UNDO_SUFFIX) for undo in log.open_undos}
     if leftover := log.undo_tracker.leftover_locks:
+        reported_ids.add(leftover.gate)
         text = f"{leftover.gate} was not finished: {describe_leftover(leftover)}."
         yield OpenItem(text, "drills are locked")
     if log.current.has_drill_guard:
         text = "A server has the guard of a restore drill that has not finished."
         yield OpenItem(text, "a restore drill has not finished")
-    undone_ids = {undo.gate.removesuffix(UNDO_SUFFIX) for undo in log.open_undos}
     for gate in log.build_graph().gates:
         if (
             gate.drill
-            and gate.id not in undone_ids
+            and gate.id not in reported_ids
             and log.current.find_unfinished_attempt(gate.id)
             and log.rules.can_still_run(gate, has_workers=log.current.has_workers)
         ):

@@ -10,6 +10,7 @@ from rke2_acceptance.cluster.queries.findings import (
     Findings,
     Fix,
     Hint,
+    Level,
     check_all,
 )
 from rke2_acceptance.cluster.queries.results import Unknown, excerpt, require_known
@@ -21,6 +22,7 @@ from rke2_acceptance.components.argocd.argocd import (
     get_component_label,
 )
 from rke2_acceptance.components.argocd.cli import get_argocd_namespace
+from rke2_acceptance.components.ceph.csi.logs import check_csi_errors_resolved
 from rke2_acceptance.components.ceph.csi.volumes import RBD_DRIVER
 from rke2_acceptance.components.ceph.inventory_keys import require_ceph
 from rke2_acceptance.components.ceph.problems import Problems, collect_findings
@@ -55,12 +57,13 @@ from rke2_acceptance.components.workers.agents import (
 )
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator
+    from collections.abc import Iterable, Iterator, Sequence
 
     from rke2_acceptance.cluster.inventory.cluster import Cluster, Node
     from rke2_acceptance.cluster.queries.host.files import FileStat
     from rke2_acceptance.cluster.queries.kube.namespaces import NamespaceObject
     from rke2_acceptance.cluster.queries.kube.nodes import NodeList
+    from rke2_acceptance.cluster.queries.kube.pod_logs import PodLog
     from rke2_acceptance.cluster.queries.kube.pods import PodList
     from rke2_acceptance.cluster.queries.kube.storage import StorageClass
 
@@ -331,3 +334,9 @@ def check_etcd_tolerates_member_loss(membership: Membership, cluster: Cluster) -
         return findings
     observed = f"etcd has {voters} healthy voting members and needs {needed} for quorum"
     return (Finding(observed, expected="so no server may be stopped"),)
+
+
+def list_unresolved_csi_errors(logs: Sequence[PodLog], names: Iterable[str]) -> Findings:
+    """Return F2.e's failures without its warnings, on which the test of 0.1 would fail."""
+    findings = check_csi_errors_resolved(logs, names)
+    return tuple(finding for finding in findings if finding.level is not Level.WARN)

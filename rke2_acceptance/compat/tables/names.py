@@ -204,7 +204,7 @@ NAMES: Final[dict[str, dict[str, str]]] = {
     "subjects.argocd.repository": {"connected": "check_repository_connected"},
     "subjects.ceph.csi.logs": {
         "counts": "summarize_csi_logs",
-        "unresolved": "check_csi_errors_resolved",
+        "unresolved": "compat.adapters.gate_checks:list_unresolved_csi_errors",
     },
     "subjects.ceph.csi.settings": {
         "dedicated": "check_dedicated_ceph_user",

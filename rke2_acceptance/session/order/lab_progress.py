@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Final
 
 import pytest
 
-from rke2_acceptance.procedures.gates import Phase
+from rke2_acceptance.procedures.gates import list_steps
 from rke2_acceptance.records.applylog.errors import LedgerError
 from rke2_acceptance.session.order.prerequisites import find_unsatisfied
 from rke2_acceptance.session.state import RUN
@@ -15,9 +15,10 @@ from rke2_acceptance.session.state import RUN
 if TYPE_CHECKING:
     from collections.abc import Generator
 
+    from rke2_acceptance.procedures.model.gate import Step
     from rke2_acceptance.session.run_state import RunState
 
-_MOVE: Final = pytest.StashKey[tuple[Phase, Phase]]()
+_MOVE: Final = pytest.StashKey["tuple[Step, Step]"]()
 """The phase at which this run found the lab, and the one to which it has moved it."""
 
 
@@ -28,8 +29,9 @@ def pytest_rke2_phase_starting(
     """Remember how far the lab has moved."""
     left_phases = yield
     for name in left_phases:
-        first = config.stash[_MOVE][0] if _MOVE in config.stash else Phase(name.upper())
-        config.stash[_MOVE] = (first, Phase(phase.upper()))
+        steps = {step.value.lower(): step for step in list_steps()}
+        first = config.stash[_MOVE][0] if _MOVE in config.stash else steps[name.lower()]
+        config.stash[_MOVE] = (first, steps[phase.lower()])
     return left_phases
 
 
@@ -42,7 +44,7 @@ def pytest_sessionfinish(session: pytest.Session) -> None:
             stash[RUN].add_note(describe_jump(stash[RUN], *stash[_MOVE]))
 
 
-def describe_jump(run: RunState, first: Phase, last: Phase) -> str:
+def describe_jump(run: RunState, first: Step, last: Step) -> str:
     """Return a note if a gate between these phases has not passed, or else an empty string."""
     keys = [
         task.key

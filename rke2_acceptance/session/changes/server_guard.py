@@ -382,7 +382,7 @@ class ServerGuard:
             if delay := get_pod_status_delay(limits, self._healthy, restarted):
                 time.sleep(delay)
                 wait()
-            # These are not warnings, because `--fail-on=warning` would then stop a sound drill.
+            # These are not warnings, because `--fail-on=warning` would then stop a correct drill.
             for note in (*self._list_pending_power_offs(), *self._list_new_cordons()):
                 self.add_note(note)
         finally:

@@ -7,6 +7,7 @@ gate or an open undo, has to be read before it is given up. The suite itself cha
 import shlex
 import subprocess
 from collections.abc import Iterator, Sequence
+from contextlib import suppress
 from itertools import count
 from pathlib import Path
 
@@ -18,7 +19,6 @@ from rke2_acceptance.records.applylog.record import LineKind, LogLine
 from rke2_acceptance.records.applylog.state.history import LOG_PAGE_FILE
 from rke2_acceptance.records.report import layout
 
-_PULLED = "FETCH_HEAD"
 _GIT_TIMEOUT_SECONDS = 30
 
 _Step = tuple[str, str]
@@ -51,8 +51,9 @@ def _list_steps(verification: Verification) -> Iterator[_Step]:
         f"mkdir -m 700 {_quote(aside)} && cp -a {_quote(folder)} {_quote(aside)}/",
     )
     if conflict := verification.conflict:
-        kept, lost = _choose_revisions(folder, conflict)
-        revision, whose = shlex.quote(lost), "your own log" if kept == _PULLED else "the pulled log"
+        local, pulled, keeps_own = _choose_revisions(folder, conflict)
+        revision = shlex.quote(pulled if keeps_own else local)
+        whose = "the pulled log" if keeps_own else "your own log"
     else:
         revision, whose = _find_revision_of_reports(verification, git), "the log of these reports"
     if revision:
@@ -66,9 +67,10 @@ def _list_steps(verification: Verification) -> Iterator[_Step]:
         yield "Read the reports named above, or run `status` on their log if it still exists.", ""
     yield "Finish its undos and its restore there, because the other log does not know them.", ""
     if conflict:
-        command = f"{git} restore --source={shlex.quote(kept)} --staged --worktree -- ."
+        kept = shlex.quote(local if keeps_own else pulled)
+        command = f"{git} restore --source={kept} --staged --worktree -- ."
         choice = "Keep your own log, which has the cluster's current gates"
-        if kept == _PULLED:
+        if not keeps_own:
             # Git does not know a report that was never committed, and would leave it behind.
             command = f"mv {_quote(folder)}/*.html {_quote(aside)}/; {command}"
             choice = "Take the pulled log and its reports"
@@ -82,29 +84,33 @@ def _list_steps(verification: Verification) -> Iterator[_Step]:
     yield "Repeat the gates that have failed in the copy, because this log may say PASS.", ""
 
 
-def _choose_revisions(folder: Path, conflict: GitConflict) -> tuple[str, str]:
-    """Return the revision whose log is kept, and the one whose log is given up.
+def _choose_revisions(folder: Path, conflict: GitConflict) -> tuple[str, str, bool]:
+    """Return the local revision, the pulled one, and whether the local log is to be kept.
 
     The pulled log is kept unless only the local one is the holder's. Giving that one up would
     leave a log that is behind the holder's for good.
     """
-    local = "stash@{0}" if conflict.is_from_stash else "ORIG_HEAD"
-    command = ["git", "-C", str(folder.absolute()), "diff-tree", "--text", "-U0", local, _PULLED]
-    try:
-        diff = subprocess.run(
-            [*command, "--", LOG_FILE],
-            capture_output=True,
-            timeout=_GIT_TIMEOUT_SECONDS,
-            check=True,
-        ).stdout.splitlines()
-        own, pulled = (
-            [LogLine.decode(line[1:]) for line in diff if line.startswith(prefix)]
-            for prefix in (b"-{", b"+{")
-        )
-    except (OSError, subprocess.SubprocessError, RecordError):
-        return _PULLED, local
-    keeps_own = _has_gates_of_holder(own) and not _has_gates_of_holder(pulled)
-    return (local, _PULLED) if keeps_own else (_PULLED, local)
+    before = "stash@{0}" if conflict.is_from_stash else "ORIG_HEAD"
+    # These are the sides of an open merge, of an open rebase or stash, and of a merge that was
+    # committed with its markers. FETCH_HEAD is the last resort, because every fetch changes it.
+    sides = [("HEAD", "MERGE_HEAD"), (before, "HEAD"), ("HEAD^1", "HEAD^2"), (before, "FETCH_HEAD")]
+    command = ["git", "-C", str(folder.absolute()), "diff-tree", "--text", "-U0"]
+    for local, pulled in sides:
+        with suppress(OSError, subprocess.SubprocessError, RecordError):
+            diff = subprocess.run(
+                [*command, local, pulled, "--", LOG_FILE],
+                capture_output=True,
+                timeout=_GIT_TIMEOUT_SECONDS,
+                check=True,
+            ).stdout
+            if b"\n+<<<<<<< " in diff:
+                continue
+            own, other = (
+                [LogLine.decode(line[1:]) for line in diff.splitlines() if line.startswith(prefix)]
+                for prefix in (b"-{", b"+{")
+            )
+            return local, pulled, _has_gates_of_holder(own) and not _has_gates_of_holder(other)
+    return *sides[-1], False
 
 
 def _has_gates_of_holder(lines: Sequence[LogLine]) -> bool:

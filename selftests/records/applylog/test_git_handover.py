@@ -136,13 +136,26 @@ def assert_has_adas_log(reports):
 
 
 @pytest.mark.thorough
-@pytest.mark.parametrize("option", ["--no-rebase", "--rebase"])
-def test_the_steps_after_a_conflict_show_the_lost_failure(tmp_path, capsys, option):
+@pytest.mark.parametrize(
+    ("pull", "conclude"),
+    [
+        ("git pull --no-rebase", "git commit"),
+        ("git pull --rebase", "git rebase --continue"),
+        ("git fetch; git merge", "git commit"),
+        ("git fetch; git fetch . HEAD; git merge", "git commit"),
+        ("git pull --rebase; git fetch . ORIG_HEAD", "git rebase --continue"),
+        ("git fetch; git fetch . HEAD; git merge; git commit -a", "git commit -m log"),
+        ("git pull --rebase; git add .; git rebase --continue", "git commit -m log"),
+    ],
+)
+def test_the_steps_after_a_conflict_show_the_lost_failure(tmp_path, capsys, pull, conclude):
+    """The latest fetch need not be the one that has led to the conflict."""
     reports = fork_through_git(tmp_path)
-    shell(f"git pull -q {option}", reports, check=False)
+    shell(pull, reports, check=False)
     with pytest.raises(LedgerError, match="conflict markers"):
         Ledger.open(reports, "prod")
     assert "STOP  0.2" in follow_steps(reports, capsys)
+    shell(conclude, reports)
     assert_has_adas_log(reports)
 
 

@@ -71,7 +71,7 @@ class Standing:
         """Return the words that sum up the Definition of Done."""
         if not self.progress.complete:
             return f"NOT complete: {len(self.progress.unsatisfied)} open"
-        return "see what is open above" if self.open_items else "complete"
+        return "complete" if self.is_complete else "see what is open above"
 
     def format_closing_line(self) -> str:
         """Return the last line of `status` and of a run, once no command is due."""

@@ -108,6 +108,8 @@ def format_status_lines(
     if log.open_restore and not show_all:
         # Earlier results are about the data that is being replaced, and their repairs are unsafe.
         yield "a restore is open, as far as this log knows"
+        for item in standing.open_items[1:]:
+            yield from layout.wrap_text("open: ", item.text)
         yield from heading
         yield from _describe_done_date(standing)
         yield from _format_next_step(log, standing, disk_full=disk_full)

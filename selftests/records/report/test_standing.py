@@ -59,10 +59,15 @@ def fork(story):
         (lose_connection, "could not identify the cluster"),
         (lambda story: story.bind(None), "data is gone"),
         (lambda story: story.bind(drill_guard=True), "guard of a restore drill"),
+        (lambda story: story.decide("B.1", "FAIL"), "B.1"),
     ],
 )
-def test_every_view_says_what_one_of_them_knows(done, event, text):
+@pytest.mark.parametrize("has_open_restore", [False, True])
+def test_every_view_says_what_one_of_them_knows(done, event, text, has_open_restore):
+    if has_open_restore:
+        done.add(LineKind.STEP, open_restore="one")
     log = event(done).log
+    assert bool(log.open_restore) is has_open_restore
     for view in (format_status(done), "\n".join(format_done_lines(log)), render_first_screen(log)):
         assert text in view
         assert "nothing remains" not in view

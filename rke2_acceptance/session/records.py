@@ -30,7 +30,7 @@ from rke2_acceptance.records.applylog.health.results import LEFT_OUT, LEFT_OUT_C
 from rke2_acceptance.records.applylog.legacy_text import list_observations
 from rke2_acceptance.records.applylog.record import (
     API_ONLY_FIELD,
-    LOST_BASTION_FIELD,
+    LOST_CONNECTION_FIELD,
     GateRecord,
     LineKind,
     dict_or_empty,
@@ -111,9 +111,8 @@ def serialize_failure(attempt: GateAttempt, cluster: Cluster) -> dict[str, Any]:
     if attempt.not_run:
         return found
     findings = split_into_findings(reason)
-    # A drill may have been cut off in the middle of its fault, so its earlier verdict must go.
-    if not (gate.drill or gate.is_custom) and _has_only_lost_bastion(findings, cluster):
-        found[LOST_BASTION_FIELD] = True
+    if attempt.has_lost_connection:
+        found[LOST_CONNECTION_FIELD] = True
     outranked = list_outranked(findings)
     if gate.symptom_of:
         found |= _drop_empty_fields(refusals=_serialize_refusals(outranked, cluster))
@@ -129,13 +128,6 @@ def serialize_failure(attempt: GateAttempt, cluster: Cluster) -> dict[str, Any]:
     is_cut = any(len(items) > MAX_LOGGED_ITEMS for items in lists)
     found["abbreviated"] = is_cut or is_abbreviated(str(list_observations(found)))
     return found | serialize_faults(attempt, cluster)
-
-
-def _has_only_lost_bastion(findings: Sequence[Finding], cluster: Cluster) -> bool:
-    """Return whether the findings say nothing but that the bastion is unreachable."""
-    causes = {(finding.code, finding.where) for finding in findings}
-    bastion = cluster.bastion
-    return bastion is not None and causes == {(FindingCode.SSH_UNREACHABLE, bastion.name)}
 
 
 def _serialize_refusals(reasons: Sequence[Finding], cluster: Cluster) -> list[dict[str, Any]]:

@@ -7,7 +7,8 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 
 from rke2_acceptance.cluster.inventory.cluster import Role
-from rke2_acceptance.cluster.queries.findings import Finding, Fix
+from rke2_acceptance.cluster.queries.finding_codes import FindingCode
+from rke2_acceptance.cluster.queries.findings import Finding, Fix, split_into_findings
 from rke2_acceptance.common.findings.verdicts import InconclusiveError, Verdict
 from rke2_acceptance.components.nodes.identity import Identity
 from rke2_acceptance.records.applylog.declarations import (
@@ -38,7 +39,7 @@ from rke2_acceptance.session.leftovers import objects, other_runs, unfinished_dr
 from rke2_acceptance.session.log_holder import LogHolder
 from rke2_acceptance.session.order import attesting, refused_drills
 from rke2_acceptance.session.order.prerequisites import describe_skipped_phases
-from rke2_acceptance.session.outcomes import decide_verdict
+from rke2_acceptance.session.outcomes import decide_verdict, format_failure_reason
 from rke2_acceptance.session.records import Recorder, build_undo_record
 from rke2_acceptance.session.run_state import RunState
 
@@ -249,6 +250,16 @@ class Run(RunState):
         return all(
             self.effective_verdicts.get(gate_id) is Verdict.ATTESTED for gate_id in gate.depends_on
         )
+
+    def has_lost_connection(self, attempt: GateAttempt) -> bool:
+        """Return whether the gate has found nothing but that the way to the cluster is lost."""
+        # A drill may have been cut off in the middle of its fault, so its earlier verdict must go.
+        if attempt.gate.drill or attempt.gate.is_custom:
+            return False
+        findings = split_into_findings(format_failure_reason(attempt))
+        if {finding.code for finding in findings} != {FindingCode.SSH_UNREACHABLE}:
+            return False
+        return self.client.bastion.is_cut_off({finding.where for finding in findings})
 
     def finish_gate(self, attempt: GateAttempt) -> GateRecord:
         """Decide the gate's verdict, write it to the log, and return the record."""

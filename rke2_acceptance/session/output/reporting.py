@@ -38,6 +38,7 @@ def annotate_report(
     verdict, summary = decide_verdict(attempt)
     if report.failed:
         attempt.interrupted |= bool(item.session.shouldstop)
+        attempt.has_lost_connection = run.has_lost_connection(attempt)
         attempt.acceptance = find_lasting_acceptance(run, attempt)
     if report.failed and attempt.acceptance:
         # To pytest it is a skip, which neither fails the run nor counts as a pass.

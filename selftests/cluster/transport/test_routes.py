@@ -11,7 +11,7 @@ from rke2_acceptance.cluster.transport.errors import TransportError
 from rke2_acceptance.cluster.transport.kube.kubeconfig import READ_RKE2_YAML_COMMAND
 from rke2_acceptance.session.commands.ping import ping_hosts
 from selftests.cluster.transport.conftest import BASTION
-from selftests.cluster.transport.hosts import FORBIDDEN
+from selftests.cluster.transport.hosts import FORBIDDEN, USER
 from selftests.cluster.transport.kube_api import (
     KubeApi,
     assert_no_response,
@@ -131,3 +131,39 @@ def test_ping_reports_a_login_that_is_neither_root_nor_uses_sudo(site):
     assert not host.ok
     assert "ubuntu is not root, and sudo is not used" in host.line
     assert not any("sudo" in command for command in site.cp01.commands)
+
+
+def is_blamed_on_the_way(site, cluster, *stopped):
+    """Stop these servers after a first command, and return what the next one's failure means."""
+    client = connect(site, cluster)
+    assert site.run_command(client, "exit 0").rc == 0
+    for server in stopped:
+        server.stop()
+        server.drop_connections()
+    return client.bastion.is_cut_off({site.run_command(client, "exit 1").reason.where})
+
+
+def test_losing_the_bastion_cuts_the_run_off(site):
+    assert is_blamed_on_the_way(site, site.cluster(), site.bastion)
+
+
+def test_nodes_that_are_down_behind_the_bastion_do_not_cut_the_run_off(site):
+    assert not is_blamed_on_the_way(site, site.cluster(), site.cp01, site.cp02)
+
+
+@pytest.mark.parametrize(("stopped", "is_cut_off"), [("bastion", True), ("cp01", False)])
+def test_losing_a_jump_host_cuts_the_run_off_but_losing_its_node_does_not(
+    site, stopped, is_cut_off
+):
+    cluster = build_cluster(site, behind(site), jump_hosts=(direct(site, site.bastion),))
+    assert is_blamed_on_the_way(site, cluster, getattr(site, stopped)) is is_cut_off
+
+
+def test_a_run_with_direct_connections_is_cut_off_if_no_node_answers(site):
+    assert is_blamed_on_the_way(site, two_direct_servers(site), site.cp01, site.cp02)
+
+
+@pytest.mark.parametrize("user", [USER, "unknown"])
+def test_any_answer_of_another_node_shows_that_the_way_works(site, user):
+    cluster = build_cluster(site, direct(site, site.cp01), direct(site, site.cp02, user=user))
+    assert not is_blamed_on_the_way(site, cluster, site.cp01)

@@ -63,6 +63,7 @@ class Site:
         attempt.call_completed = not findings
         if findings:
             attempt.errors["call"] = error(format_findings(findings))
+            attempt.has_lost_connection = self.run.has_lost_connection(attempt)
             attempt.acceptance = find_lasting_acceptance(self.run, attempt)
         return self.run.finish_gate(attempt).verdict
 
@@ -399,6 +400,10 @@ def test_diagnosis_and_repair_keep_their_labels_in_the_log(site):
 
 
 def lose(site, gate_id, host="wetopi-ops01", *others):
+    """Record that the host is unreachable, which the transport blames on the way if it is a hop."""
+    site.run.client = SimpleNamespace(
+        bastion=SimpleNamespace(is_cut_off={"wetopi-ops01", "jump"}.issuperset)
+    )
     finding = Finding("is unreachable", where=host, code=FindingCode.SSH_UNREACHABLE)
     return site.measure(gate_id, finding, *others, error=InconclusiveError)
 
@@ -412,12 +417,13 @@ def get_reported_verdict(site, key):
     ("gate_id", "arguments", "verdict"),
     [
         ("E.0", (), Verdict.PASS),
+        ("E.0", ("jump",), Verdict.PASS),
         ("E.0", ("rke-cp02",), Verdict.UNKNOWN),
         ("E.0", ("wetopi-ops01", "unexpected output"), Verdict.UNKNOWN),
         ("W-1", (), Verdict.UNKNOWN),
     ],
 )
-def test_losing_only_the_bastion_replaces_no_verdict(site, gate_id, arguments, verdict):
+def test_losing_only_the_connection_replaces_no_verdict(site, gate_id, arguments, verdict):
     site.measure(gate_id)
     assert lose(site, gate_id, *arguments) is Verdict.UNKNOWN
     assert get_reported_verdict(site, gate_id) is verdict

@@ -6,6 +6,7 @@ import contextlib
 import re
 import threading
 import time
+from concurrent.futures import ThreadPoolExecutor
 from typing import TYPE_CHECKING, Final, TypeVar
 
 from rke2_acceptance.cluster.queries.finding_codes import FindingCode
@@ -194,6 +195,24 @@ class BastionTransport:
             with contextlib.suppress(TransportError):
                 deadline = Deadline(self.cluster.limits.connect * _MAX_ORIGINS)
                 self._call_on_origin(deadline, do_nothing)
+
+    def is_cut_off(self, unreachable: set[str]) -> bool:
+        """Return whether these hosts are unreachable because the way to the cluster is lost.
+
+        That is so if they are only jump hosts or the bastion. A lost VPN looks like nodes that are
+        down, so otherwise it is so if the hosts that this machine contacts directly are down too.
+        """
+        connectors = self._list_connectors()
+        hops = {connector.peer.name for connector in connectors} - self._hosts.keys()
+        if bastion := self.cluster.bastion:
+            hops.add(bastion.name)
+        if unreachable <= hops:
+            return True
+        direct = [connector for connector in connectors if connector.parent is None]
+        direct.sort(key=lambda connector: connector.current_connection is None)
+        deadline = Deadline(self.cluster.limits.connect)
+        with ThreadPoolExecutor() as pool:
+            return all(pool.map(lambda hop: hop.is_unreachable(deadline), direct[:_MAX_ORIGINS]))
 
     def list_ssh_addresses(self) -> set[str]:
         """Return the address of every host and jump host, with aliases resolved."""

@@ -8,6 +8,7 @@ import time
 from concurrent.futures import Future, wait
 from typing import TYPE_CHECKING, TypeVar
 
+from rke2_acceptance.cluster.queries.finding_codes import FindingCode
 from rke2_acceptance.cluster.transport.errors import (
     AuthenticationError,
     ConnectFailedError,
@@ -140,6 +141,13 @@ class HostConnector:
             ) from None
         except TransportError as error:
             raise error.copy() from None
+
+    def is_unreachable(self, deadline: Deadline) -> bool:
+        """Return whether the host does not answer. One that rejects the login has answered."""
+        try:
+            return not self.get_connection(deadline).probe_peer()
+        except TransportError as error:
+            return error.finding.code == FindingCode.SSH_UNREACHABLE
 
     def allow_reconnect(self, backoff: float) -> None:
         """Allow new connection attempts for a new batch. The pause between attempts still applies.

@@ -537,6 +537,11 @@ def assert_only_workers_are_labelled(kube: ApiClient, cluster: Cluster, record: 
             value = labels[name].get(own.key)
             with softly(name, format_label_hint(cluster.node(name), own, cluster)):
                 assert value == own.value, f"{own.key} is {value!r}, expected {own.value!r}"
+        for name, own in sorted(pools.items()):
+            is_shared = any(labels.get(worker, {}).get(own.key) == own.value for worker in workers)
+            with softly(name, Hint("choose a `label` that only its pool has, or remove `label`")):
+                assert not is_shared, f"its `label` {own.key} is also on a platform worker"
+                assert own.key != "kubernetes.io/hostname", f"its `label` {own.key} names no pool"
         for name in sorted(set(labelled) - listed):
             with softly(name, format_unlisted_node_hint(name), may_be_effect=True):
                 assert name in listed, f"{name} has the worker label, but is not in the inventory"

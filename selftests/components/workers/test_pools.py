@@ -88,6 +88,23 @@ def test_the_agent_has_its_own_label_and_not_the_workers(gate, labels, verdict, 
     run_gate(build_world(labels), gate).expect(verdict, text)
 
 
+@pytest.mark.parametrize("gate", ["D.2", "D2.labels"])
+@pytest.mark.parametrize(
+    ("label", "text"),
+    [
+        (Label("kubernetes.io/os", "linux"), "is also on a platform worker"),
+        (Label("kubernetes.io/hostname", AGENT), "names no pool"),
+    ],
+)
+def test_a_label_that_it_has_anyway_does_not_excuse_a_lost_one(gate, label, text):
+    world = build_world({})
+    nodes = (replace(node, label=node.label and label) for node in world.cluster.nodes)
+    world.cluster = replace(world.cluster, nodes=tuple(nodes))
+    for name, node in world.nodes.items():
+        node["metadata"]["labels"] |= {"kubernetes.io/os": "linux", "kubernetes.io/hostname": name}
+    run_gate(world, gate).expect("FAIL", text)
+
+
 @pytest.mark.parametrize(("labels", "verdict"), [({GPU.key: "gpu"}, "PASS"), ({}, "FAIL")])
 def test_the_label_is_checked_without_a_worker_label(labels, verdict):
     run_gate(build_world(labels, worker_label=None), "D2.labels").expect(verdict)

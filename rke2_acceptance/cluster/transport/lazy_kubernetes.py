@@ -4,10 +4,14 @@ pytest imports the files of all gates in every run, and importing `CoreV1Api` ta
 Gates therefore import this module as `client`, and then write the usual `client.CoreV1Api(kube)`.
 """
 
+import sys
 import threading
 from functools import cache
 from importlib import import_module
+from importlib.util import find_spec, module_from_spec
 from typing import Any
+
+from rke2_acceptance.common.workstation.garbage_collection import creating_permanent_objects
 
 
 def __getattr__(name: str) -> Any:
@@ -20,8 +24,10 @@ def __getattr__(name: str) -> Any:
 @cache
 def import_kubernetes_client() -> Any:
     """Return `kubernetes.client`, which from now on builds a model's validator on first use."""
-    client = import_module("kubernetes.client")
-    base_model = import_module("pydantic").BaseModel
+    with creating_permanent_objects():
+        _register_package()
+        client = import_module("kubernetes.client")
+        base_model = import_module("pydantic").BaseModel
     import_normally = client.__getattr__
 
     def import_class(name: str) -> object:
@@ -31,9 +37,30 @@ def import_kubernetes_client() -> Any:
         config = base_model.model_config
         try:
             base_model.model_config = config | {"defer_build": True}
-            return import_normally(name)
+            with creating_permanent_objects():
+                return import_normally(name)
         finally:
             base_model.model_config = config
 
     vars(client)["__getattr__"] = import_class
     return client
+
+
+def _register_package() -> None:
+    """Register `kubernetes`, and put off the rest of its import until a test needs more of it.
+
+    The package imports all its subpackages, and with them `requests` and the OAuth libraries.
+    """
+    spec = None if "kubernetes" in sys.modules else find_spec("kubernetes")
+    if spec is None or spec.loader is None:
+        return
+    loader = spec.loader
+    package = module_from_spec(spec)
+
+    def finish_import(name: str) -> object:
+        vars(package).pop("__getattr__", None)
+        loader.exec_module(package)
+        return getattr(package, name)
+
+    vars(package)["__getattr__"] = finish_import
+    sys.modules["kubernetes"] = package

@@ -32,3 +32,29 @@ with pytest.raises(pydantic.ValidationError):
 @pytest.mark.thorough
 def test_models_are_built_on_first_use_and_still_validate():
     subprocess.run([sys.executable, "-c", SCRIPT], check=True)
+
+
+REST_OF_THE_PACKAGE = """
+import sys
+from rke2_acceptance.cluster.transport.lazy_kubernetes import import_kubernetes_client
+
+client = import_kubernetes_client()
+assert "kubernetes.config" not in sys.modules
+{first_use}
+import kubernetes
+
+assert kubernetes.client is client
+assert kubernetes.__version__
+assert kubernetes.config.load_kube_config and kubernetes.dynamic.DynamicClient
+assert kubernetes.watch.Watch and kubernetes.stream.stream and kubernetes.utils.parse_quantity
+assert not hasattr(kubernetes, "no_such_module")
+"""
+
+
+@pytest.mark.thorough
+@pytest.mark.parametrize(
+    "first_use", ["from kubernetes import *", "from kubernetes.dynamic import DynamicClient"]
+)
+def test_the_rest_of_the_package_is_imported_on_first_use(first_use):
+    script = REST_OF_THE_PACKAGE.format(first_use=first_use)
+    subprocess.run([sys.executable, "-c", script], check=True)

@@ -1,10 +1,11 @@
 """Imports paramiko quickly, because every run waits for it before it can connect."""
 
-import gc
 import sys
 from importlib import import_module
 from types import ModuleType
 from typing import Any
+
+from rke2_acceptance.common.workstation.garbage_collection import creating_permanent_objects
 
 
 class _LazyModule(ModuleType):
@@ -24,15 +25,11 @@ def import_paramiko() -> None:
     """
     if "paramiko" in sys.modules:
         return
-    placeholder, was_collecting = _LazyModule("invoke"), gc.isenabled()
+    placeholder = _LazyModule("invoke")
     sys.modules.setdefault("invoke", placeholder)
-    gc.disable()
     try:
-        import_module("paramiko")
+        with creating_permanent_objects():
+            import_module("paramiko")
     finally:
         if sys.modules["invoke"] is placeholder:
             del sys.modules["invoke"]
-        # Modules live until the process exits, so no later collection needs to examine them.
-        gc.freeze()
-        if was_collecting:
-            gc.enable()

@@ -1,6 +1,7 @@
 """Does once, in the warm process, the work that would be the same in each of its runs."""
 
 import importlib.metadata
+import inspect
 import pickle
 import re
 import tempfile
@@ -27,6 +28,8 @@ def preload():
     _cache_syntax_trees()
     for name in ("metadata", "entry_points", "files"):
         _cache_distribution_property(name)
+    # Before pytest reports an interrupt, `inspect` resolves the path of every module.
+    inspect.getmodule(compile("", "no-such-file.py", "exec"))
 
 
 def _load_report_templates():
@@ -77,10 +80,12 @@ class CompiledPatterns:
     def __init__(self):
         re._MAXCACHE = 10_000
         self._file = tempfile.TemporaryFile(buffering=0)  # noqa: SIM115
+        self._known = set()
 
     def save(self):
-        """Write down the patterns of the run that is ending."""
-        self._file.write(pickle.dumps(list(re._cache.values())))
+        """Write down the new patterns of the run that is ending."""
+        patterns = [re._cache[key] for key in re._cache.keys() - self._known]
+        self._file.write(pickle.dumps(patterns))
 
     def load(self):
         """Compile the saved patterns in the warm process. A killed run may have saved none."""
@@ -89,3 +94,4 @@ class CompiledPatterns:
             pickle.loads(self._file.read())
         self._file.seek(0)
         self._file.truncate()
+        self._known = set(re._cache)

@@ -1,12 +1,12 @@
 """The lab's certificate authorities, as RKE2 lays them out: server-ca, client-ca and etcd's own.
 
 All keys are ed25519 and derived from the seed, so every certificate of one seed is the same bytes
-and nothing has to be cached.
+and nothing has to be stored.
 """
 
 from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
-from functools import cached_property, lru_cache
+from functools import cache, cached_property, lru_cache
 from ipaddress import ip_address
 
 from cryptography import x509
@@ -52,6 +52,8 @@ class Pki:
 
     def __init__(self, seed: Seed) -> None:
         self._seed = seed
+        # Each simulated `kubectl` or `curl` reads the same certificates again.
+        self._issue = cache(self._sign)
 
     @cached_property
     def server_ca(self) -> IssuedCertificate:
@@ -116,7 +118,7 @@ class Pki:
         constraints = x509.BasicConstraints(ca=True, path_length=None)
         return self._issue(name, name, "", constraints, _CA_KEY_USAGE, days=3650)
 
-    def _issue(
+    def _sign(
         self,
         label: str,
         issuer_name: str,

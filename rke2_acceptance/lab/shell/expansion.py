@@ -19,6 +19,7 @@ Word = list[tuple[WordPart, bool]]
 """The literal and expandable parts of a word, each with whether it is quoted."""
 _SEPARATORS = re.compile(r"[ \t\n]+")
 _GLOB_CHARACTERS = re.compile(r"[*?\[]")
+_PLAIN = re.compile(r"[^ \t\n*?\[]+")
 
 
 async def expand_variable(name: str, fallback: str | None, shell: Shell, io: Streams) -> str:
@@ -48,6 +49,10 @@ async def expand_to_arguments(unexpanded: list[Word], shell: Shell, io: Streams)
     """Expand words to arguments. Each word may yield any number of them."""
     result: list[str] = []
     for word in unexpanded:
+        # Most words are one literal, which needs neither splitting nor globbing.
+        if len(word) == 1 and isinstance(literal := word[0][0], str) and _PLAIN.fullmatch(literal):
+            result.append(literal)
+            continue
         fields: list[list[str]] = [[]]
         pattern = False
         for piece, quoted in word:

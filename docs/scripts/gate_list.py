@@ -113,6 +113,10 @@ _DEVIATIONS = """\
 Some of the runbook's commands do not work as written, or prove too little. For example, its
 anonymous `curl -k …/readyz` gets HTTP 401 and still exits 0, so gate B.1 uses a client certificate.
 The subcommand `explain` and the report say how each gate differs, and why.
+
+A gate may also demand more than the runbook, but only to prevent harm. For example, B.2 requires
+that keepalived does not restart, because a crash-looping unit is active most of the time. `explain`
+prints such demands with their reasons, in the line `also needs`.
 """
 
 
@@ -148,18 +152,6 @@ def _render_phase(phase: Phase) -> Iterator[str]:
         for gate in list_phase_gates(phase)
     ]
     yield format_table(("Gate", "What a PASS means", "Other prerequisites", "Parts"), rows)
-    yield from _render_extra_demands(phase)
-
-
-def _render_extra_demands(phase: Phase) -> Iterator[str]:
-    """Yield a list of what a phase's gates demand beyond the runbook."""
-    ids_by_demand: dict[str, list[str]] = {}
-    for gate in list_phase_gates(phase):
-        if gate.extra_demands:
-            ids_by_demand.setdefault(gate.extra_demands, []).append(gate.id)
-    if ids_by_demand:
-        yield "Beyond the runbook:\n"
-        yield "".join(f"- {', '.join(ids)}: {demand}\n" for demand, ids in ids_by_demand.items())
 
 
 def _render_step(step: RepeatableStep) -> Iterator[str]:

@@ -2,12 +2,13 @@
 
 import json
 import shlex
+from functools import cache
 
 import pytest
 
 from rke2_acceptance.cli.usage import SUBCOMMANDS
 from rke2_acceptance.cluster.inventory.health_checks import CHECKS
-from rke2_acceptance.procedures.gates import GATES
+from rke2_acceptance.procedures.gates import GATES, sources
 
 
 @pytest.mark.parametrize("line", ["--help", "-h", "help", "--lab --help"])
@@ -138,7 +139,9 @@ def test_a_mistyped_word_is_printed_safely(command):
 
 
 @pytest.mark.thorough
-def test_every_gate_and_check_is_listed_and_explained(command):
+def test_every_gate_and_check_is_listed_and_explained(command, monkeypatch):
+    # Each of the hundreds of commands would parse the same files of `tests/` again.
+    monkeypatch.setattr(sources, "_parse_file", cache(sources._parse_file))
     listing = command("list")[1]
     for item in (*GATES, *CHECKS):
         assert f"\n  {item.id} " in listing

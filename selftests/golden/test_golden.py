@@ -39,7 +39,7 @@ def test_the_plan_of_the_whole_runbook(tmp_path):
 
 @pytest.mark.thorough
 def test_the_rehearsal_gives_its_verdicts_and_leaks_no_planted_secret(tmp_path):
-    """This runs the script of `make rehearse`, so that CI need not rehearse a second time."""
+    """This runs the script of `make rehearse`, with planted secrets and a chatty login shell."""
     planted = Planted(tmp_path)
     planted.plant_the_labs()
     # Nothing here delays the cluster, so the drills keep timeouts that suit a busy machine.

@@ -218,6 +218,8 @@ async def _dispatch_command(
         rc = await shell.functions[argv[0]](shell, io)
         shell.arguments = outer
         return rc
+    if argv[0] in BUILTINS and not assigned:
+        return await Invocation(shell, tuple(argv), io).run(BUILTINS[argv[0]])
     if argv[0] in BUILTINS:
         before = {name: shell.variables[name] for name in assigned if name in shell.variables}
         shell.variables |= assigned

@@ -124,9 +124,8 @@ class Shell:
         if "/" in name and self.exists(name):
             return name
         for directory in () if "/" in name else self.variables.get("PATH", "").split(":"):
-            entry = self.find_entry(
-                path := f"{directory.rstrip('/')}/{name}" if directory else name
-            )
+            path = f"{directory.rstrip('/')}/{name}" if directory else name
+            entry = None if self.host.files.is_known_to_lack(path) else self.find_entry(path)
             if entry and entry.kind is FileType.FILE and entry.allows(self.user, 1):
                 return path
         self.session.absent.append(f"command {name}")

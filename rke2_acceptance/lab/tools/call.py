@@ -5,12 +5,13 @@ from __future__ import annotations
 import json
 from contextlib import contextmanager
 from dataclasses import dataclass, field
+from functools import cache
 from typing import TYPE_CHECKING
 
 from rke2_acceptance.lab.model.filesystem import FileError
 
 if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable, Collection, Iterator, Sequence
+    from collections.abc import Awaitable, Callable, Collection, Iterator, Mapping, Sequence
 
     from rke2_acceptance.lab.shell.interpreter import Shell
     from rke2_acceptance.lab.shell.streams import Streams
@@ -170,7 +171,8 @@ def parse_arguments(
     A flag with several spellings, such as `-q|--quiet`, is stored under the first. An unknown flag
     raises a `UsageError` with the text `error_template` and the status `rc`.
     """
-    flags, value_flags = _map_flag_aliases(flags), _map_flag_aliases(value_flags)
+    flags = _map_flag_aliases(tuple(flags))
+    value_flags = _map_flag_aliases(tuple(value_flags))
     parsed_flags: list[tuple[str, str]] = []
     rest: list[str] = []
     queue = list(arguments)
@@ -197,11 +199,12 @@ def parse_arguments(
             raise UsageError(
                 error_template.format(name=name, flag=flag, letter=flag.lstrip("-")[:1]), rc
             )
-    parsed_flags = [((flags | value_flags)[flag], value) for flag, value in parsed_flags]
+    parsed_flags = [(value_flags.get(flag) or flags[flag], value) for flag, value in parsed_flags]
     return ParsedOptions(dict(parsed_flags), rest + queue, parsed_flags)
 
 
-def _map_flag_aliases(flags: Collection[str]) -> dict[str, str]:
+@cache
+def _map_flag_aliases(flags: tuple[str, ...]) -> Mapping[str, str]:
     """Map every spelling of a flag, as in `-n|--namespace`, to its first spelling."""
     return {
         name: spellings.partition("|")[0] for spellings in flags for name in spellings.split("|")

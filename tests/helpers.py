@@ -513,8 +513,8 @@ def assert_only_workers_are_labelled(kube: ApiClient, cluster: Cluster, record: 
     """Assert that each agent has its pool's label, and that only the workers have theirs."""
     pools = {agent.name: agent.label for agent in cluster.workers if agent.label}
     label = cluster.worker_label if pools else require_setting(cluster.worker_label, "worker_label")
-    workers = {worker.name: label for worker in list_platform_workers(cluster) if label}
-    expected = workers | pools
+    workers = [worker.name for worker in list_platform_workers(cluster)]
+    expected = {name: label for name in workers if label} | pools
     listed = {node.name for node in cluster.nodes}
     nodes = client.CoreV1Api(kube).list_node().items
     labels = {node.metadata.name: node.metadata.labels or {} for node in nodes}

@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 import inspect
-from contextlib import suppress
+from contextlib import nullcontext, suppress
 from typing import TYPE_CHECKING, Final
 
 from rke2_acceptance.cluster.transport.gate_reader import GateReader
 from rke2_acceptance.cluster.transport.lazy_kubernetes import import_kubernetes_client
+from rke2_acceptance.common.workstation.garbage_collection import creating_permanent_objects
 from rke2_acceptance.session.marks import GATE_TESTS
 
 if TYPE_CHECKING:
@@ -39,10 +40,12 @@ def prepare_fixtures(run: RunState, phase: Step) -> None:
             names.update(name for name in code.co_names if name.endswith("Api"))
     run.client.start_host_logins(list(dict.fromkeys(hosts)))
     # Only the logins run in threads, so no two threads ever import this package at once.
-    for name in names:
-        # If the name is wrong or the package is broken, the test that uses it reports that.
-        with suppress(AttributeError, ImportError):
-            getattr(import_kubernetes_client(), name)
+    is_before_all_tests = not run.records
+    with creating_permanent_objects() if is_before_all_tests else nullcontext():
+        for name in names:
+            # If the name is wrong or the package is broken, the test that uses it reports that.
+            with suppress(AttributeError, ImportError):
+                getattr(import_kubernetes_client(), name)
 
 
 def get_gate_reader(run: RunState) -> GateReader | None:

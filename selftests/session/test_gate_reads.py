@@ -25,6 +25,7 @@ def build_run(gate, nodes):
         graph=SimpleNamespace(tasks=[Task(gate, node.name, ()) for node in NODES]),
         current=SimpleNamespace(gate=gate, node=nodes[0], reader=None),
         client=Mock(),
+        records=["an earlier gate"],
     )
 
 

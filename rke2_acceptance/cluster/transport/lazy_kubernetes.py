@@ -11,8 +11,6 @@ from importlib import import_module
 from importlib.util import find_spec, module_from_spec
 from typing import Any
 
-from rke2_acceptance.common.workstation.garbage_collection import creating_permanent_objects
-
 
 def __getattr__(name: str) -> Any:
     # While pytest collects tests, it looks for attributes such as `__test__` on every global.
@@ -24,10 +22,9 @@ def __getattr__(name: str) -> Any:
 @cache
 def import_kubernetes_client() -> Any:
     """Return `kubernetes.client`, which from now on builds a model's validator on first use."""
-    with creating_permanent_objects():
-        _register_package()
-        client = import_module("kubernetes.client")
-        base_model = import_module("pydantic").BaseModel
+    _register_package()
+    client = import_module("kubernetes.client")
+    base_model = import_module("pydantic").BaseModel
     import_normally = client.__getattr__
 
     def import_class(name: str) -> object:
@@ -37,8 +34,7 @@ def import_kubernetes_client() -> Any:
         config = base_model.model_config
         try:
             base_model.model_config = config | {"defer_build": True}
-            with creating_permanent_objects():
-                return import_normally(name)
+            return import_normally(name)
         finally:
             base_model.model_config = config
 
@@ -58,8 +54,11 @@ def _register_package() -> None:
     package = module_from_spec(spec)
 
     def finish_import(name: str) -> object:
-        vars(package).pop("__getattr__", None)
+        # Python's import locks make both steps safe in several threads at once.
+        if name.isidentifier() and name[0] != "_" and find_spec(f"kubernetes.{name}"):
+            return import_module(f"kubernetes.{name}")
         loader.exec_module(package)
+        vars(package).pop("__getattr__", None)
         return getattr(package, name)
 
     vars(package)["__getattr__"] = finish_import

@@ -11,6 +11,8 @@ def creating_permanent_objects() -> Iterator[None]:
 
     Imports create many objects but hardly any garbage. Without this, both pytest and Python would
     examine all of them several times at the end of a run, and Python would then free them.
+
+    Use this only before the first test, because a test's objects might never be finalized.
     """
     was_collecting = gc.isenabled()
     gc.disable()

@@ -23,6 +23,7 @@ _GIT_TIMEOUT_SECONDS = 30
 
 _Step = tuple[str, str]
 """A sentence and the command that carries it out, which may be empty."""
+_LAST_STEP = ("Repeat the gates that have failed in the copy, because this log may say PASS.", "")
 
 
 def format_fork_lines(verification: Verification) -> Iterator[str]:
@@ -50,12 +51,24 @@ def _list_steps(verification: Verification) -> Iterator[_Step]:
         "Copy the whole directory aside:",
         f"mkdir -m 700 {_quote(aside)} && cp -a {_quote(folder)} {_quote(aside)}/",
     )
-    if conflict := verification.conflict:
-        local, pulled, keeps_own = _choose_revisions(folder, conflict)
+    conflict = verification.conflict
+    sides = conflict and _choose_revisions(folder, conflict)
+    if sides:
+        local, pulled, keeps_own = sides
         revision = shlex.quote(pulled if keeps_own else local)
         whose = "the pulled log" if keeps_own else "your own log"
+    elif conflict:
+        text = (
+            "Git does not have both logs without conflict markers here, so get them from the "
+            "people who wrote them. Run `status` on the one that you give up, finish its undos "
+            "and its restore there, and put the other one in place of this directory."
+        )
+        yield text, ""
+        yield _LAST_STEP
+        return
     else:
-        revision, whose = _find_revision_of_reports(verification, git), "the log of these reports"
+        revision = _find_revision_of_reports(verification, git)
+        whose = "the log of these reports"
     if revision:
         extract = f"{git} archive {revision} . | tar -xf - -C {_quote(copy)}"
         yield (
@@ -66,7 +79,7 @@ def _list_steps(verification: Verification) -> Iterator[_Step]:
     else:
         yield "Read the reports named above, or run `status` on their log if it still exists.", ""
     yield "Finish its undos and its restore there, because the other log does not know them.", ""
-    if conflict:
+    if sides:
         kept = shlex.quote(local if keeps_own else pulled)
         command = f"{git} restore --source={kept} --staged --worktree -- ."
         choice = "Keep your own log, which has the cluster's current gates"
@@ -81,36 +94,57 @@ def _list_steps(verification: Verification) -> Iterator[_Step]:
             f"Move the reports aside, such as {verification.foreign_reports[0]}:",
             f"mv {paths} {_quote(aside)}/",
         )
-    yield "Repeat the gates that have failed in the copy, because this log may say PASS.", ""
+    yield _LAST_STEP
 
 
-def _choose_revisions(folder: Path, conflict: GitConflict) -> tuple[str, str, bool]:
+def _choose_revisions(folder: Path, conflict: GitConflict) -> tuple[str, str, bool] | None:
     """Return the local revision, the pulled one, and whether the local log is to be kept.
 
     The pulled log is kept unless only the local one is the holder's. Giving that one up would
-    leave a log that is behind the holder's for good.
+    leave a log that is behind the holder's for good. Return None if Git does not have both logs.
     """
-    before = "stash@{0}" if conflict.is_from_stash else "ORIG_HEAD"
-    # These are the sides of an open merge, of an open rebase or stash, and of a merge that was
-    # committed with its markers. FETCH_HEAD is the last resort, because every fetch changes it.
-    sides = [("HEAD", "MERGE_HEAD"), (before, "HEAD"), ("HEAD^1", "HEAD^2"), (before, "FETCH_HEAD")]
-    command = ["git", "-C", str(folder.absolute()), "diff-tree", "--text", "-U0"]
-    for local, pulled in sides:
-        with suppress(OSError, subprocess.SubprocessError, RecordError):
-            diff = subprocess.run(
-                [*command, local, pulled, "--", LOG_FILE],
-                capture_output=True,
-                timeout=_GIT_TIMEOUT_SECONDS,
-                check=True,
-            ).stdout
-            if b"\n+<<<<<<< " in diff:
-                continue
+    for local, pulled in _list_possible_sides(folder, conflict):
+        diff = _run_git(folder, "diff-tree", "--text", "-U0", local, pulled, "--", LOG_FILE)
+        if not diff or _has_markers(folder, local) or _has_markers(folder, pulled):
+            continue
+        with suppress(RecordError):
             own, other = (
                 [LogLine.decode(line[1:]) for line in diff.splitlines() if line.startswith(prefix)]
                 for prefix in (b"-{", b"+{")
             )
             return local, pulled, _has_gates_of_holder(own) and not _has_gates_of_holder(other)
-    return *sides[-1], False
+    return None
+
+
+def _list_possible_sides(folder: Path, conflict: GitConflict) -> Iterator[tuple[str, str]]:
+    """Yield the pairs of a local and a pulled revision that may have conflicted, best first."""
+    before = "stash@{0}" if conflict.is_from_stash else "ORIG_HEAD"
+    yield "HEAD", "MERGE_HEAD"
+    # A merge may have been committed with its markers, even by a colleague.
+    last_change = _run_git(folder, "rev-list", "-1", "--abbrev-commit", "HEAD", "--", LOG_FILE)
+    merge = last_change.decode().strip()
+    if merge and _has_markers(folder, merge):
+        yield f"{merge}^1", f"{merge}^2"
+    # This is an open rebase or stash.
+    yield before, "HEAD"
+    # FETCH_HEAD is the last resort, because every fetch changes it.
+    yield before, "FETCH_HEAD"
+
+
+def _has_markers(folder: Path, revision: str) -> bool:
+    """Return whether the log has conflict markers in this revision."""
+    return bool(_run_git(folder, "grep", "-l", "^<<<<<<< ", revision, "--", LOG_FILE))
+
+
+def _run_git(folder: Path, *arguments: str) -> bytes:
+    """Return what Git prints in the directory, or nothing if it fails."""
+    command = ["git", "-C", str(folder.absolute()), *arguments]
+    try:
+        return subprocess.run(
+            command, capture_output=True, timeout=_GIT_TIMEOUT_SECONDS, check=True
+        ).stdout
+    except (OSError, subprocess.SubprocessError):
+        return b""
 
 
 def _has_gates_of_holder(lines: Sequence[LogLine]) -> bool:

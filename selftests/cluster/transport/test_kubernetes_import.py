@@ -5,6 +5,8 @@ import sys
 
 import pytest
 
+from selftests.session.suite import suite
+
 SCRIPT = """
 import pydantic, pydantic_core, pytest
 from kubernetes import client
@@ -58,3 +60,35 @@ assert not hasattr(kubernetes, "no_such_module")
 def test_the_rest_of_the_package_is_imported_on_first_use(first_use):
     script = REST_OF_THE_PACKAGE.format(first_use=first_use)
     subprocess.run([sys.executable, "-c", script], check=True)
+
+
+USERS_CHECKS = """
+import pathlib
+from concurrent.futures import ThreadPoolExecutor
+
+class Audit:
+    def __init__(self):
+        self.file = open(pathlib.Path(__file__).with_name("audit.txt"), "w")
+        self.cycle = self
+
+    def __del__(self):
+        self.file.close()
+
+def test_writes_a_file_that_only_the_garbage_collector_closes(kube):
+    from kubernetes import client
+    audit = Audit()
+    audit.file.write(f"{len(client.CoreV1Api(kube).list_node().items)} nodes")
+
+def test_uses_the_rest_of_the_package_in_threads(kube):
+    import kubernetes
+    with ThreadPoolExecutor(4) as pool:
+        assert all(pool.map(lambda _: kubernetes.watch.Watch(), range(4)))
+"""
+
+
+@pytest.mark.thorough
+def test_a_users_check_notices_nothing_of_the_quick_import(tmp_path):
+    (tmp_path / "test_own.py").write_text(USERS_CHECKS)
+    result = suite("--lab", "test_own.py", cwd=tmp_path, fresh=True)
+    assert result.status == 0, result.text
+    assert (tmp_path / "audit.txt").read_text() == "6 nodes"

@@ -88,7 +88,9 @@ def test_the_agent_has_its_own_label_and_not_the_workers(gate, labels, verdict, 
     run_gate(build_world(labels), gate).expect(verdict, text)
 
 
-@pytest.mark.parametrize("gate", ["D.2", "D2.labels"])
+@pytest.mark.parametrize(
+    ("gate", "settings"), [("D.2", {}), ("D2.labels", {}), ("D2.labels", {"worker_label": None})]
+)
 @pytest.mark.parametrize(
     ("label", "text"),
     [
@@ -96,8 +98,8 @@ def test_the_agent_has_its_own_label_and_not_the_workers(gate, labels, verdict, 
         (Label("kubernetes.io/hostname", AGENT), "names no pool"),
     ],
 )
-def test_a_label_that_it_has_anyway_does_not_excuse_a_lost_one(gate, label, text):
-    world = build_world({})
+def test_a_label_that_it_has_anyway_does_not_excuse_a_lost_one(gate, settings, label, text):
+    world = build_world({}, **settings)
     nodes = (replace(node, label=node.label and label) for node in world.cluster.nodes)
     world.cluster = replace(world.cluster, nodes=tuple(nodes))
     for name, node in world.nodes.items():

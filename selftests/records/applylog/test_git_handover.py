@@ -101,6 +101,9 @@ def shell(script, directory, *, check=True):
     subprocess.run(["sh", "-c", script], cwd=directory, env=environment, check=check)
 
 
+COMMIT_MARKERS = "git pull --no-rebase; git commit -am merge"
+
+
 def fork_through_git(tmp_path, *, commits=True, is_holder=True):
     """Return Grace's reports, in which 0.2 has failed while Ada has run 0.5 in hers."""
     ada = tmp_path / "ada" / "our reports"
@@ -146,6 +149,7 @@ def assert_has_adas_log(reports):
         ("git pull --rebase; git fetch . ORIG_HEAD", "git rebase --continue"),
         ("git fetch; git fetch . HEAD; git merge; git commit -a", "git commit -m log"),
         ("git pull --rebase; git add .; git rebase --continue", "git commit -m log"),
+        (f"{COMMIT_MARKERS}; git commit --allow-empty -m notes; git pull", "git commit -m log"),
     ],
 )
 def test_the_steps_after_a_conflict_show_the_lost_failure(tmp_path, capsys, pull, conclude):
@@ -167,6 +171,26 @@ def test_the_holder_keeps_her_log_when_she_pulls(tmp_path, capsys, option):
     shell(f"git pull -q {option} ../grace HEAD", ada.parent, check=False)
     assert "STOP  0.2" in follow_steps(ada, capsys)
     assert_has_adas_log(ada)
+
+
+@pytest.mark.thorough
+def test_a_colleague_who_pulls_committed_markers_gets_a_working_log(tmp_path, capsys):
+    grace = fork_through_git(tmp_path)
+    ada = tmp_path / "ada" / grace.name
+    shell(COMMIT_MARKERS, grace)
+    shell("git pull -q ../grace HEAD", ada.parent)
+    assert "STOP  0.2" in follow_steps(ada, capsys)
+    assert_has_adas_log(ada)
+
+
+@pytest.mark.thorough
+def test_no_revision_is_offered_if_git_has_only_logs_with_markers(tmp_path, capsys):
+    reports = fork_through_git(tmp_path)
+    shell(f"{COMMIT_MARKERS}; rm -rf .git; git init; git add -A; git commit -m log", reports.parent)
+    assert command.main(["status", f"--reports={reports}"]) == command.EXIT_BROKEN_LOG
+    text = capsys.readouterr().err
+    assert "Git does not have both logs" in text
+    assert "git -C" not in text
 
 
 @pytest.mark.thorough

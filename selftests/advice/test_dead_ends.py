@@ -220,6 +220,7 @@ def test_a_refusal_takes_back_only_its_own_start_of_a_users_drill(starts):
         ("done", [("check", "F6-1", "fails")]),
         ("before F6", [("drill", "F6-2R", "meets an obstacle"), ("join_workers_early",)]),
         ("adopted", [("drill", "C.5", "is killed"), ("restore_by_hand",)]),
+        ("adopted", [("add_worker",), ("drill", "G.9", "is not undone"), ("check", "D.4")]),
         ("before F6", [("drill", "F6-2", "is refused")]),
         ("before F6", [("drill", "F6-2", "is refused"), ("drill", "C.6", "is refused")]),
         ("before F6", [("drill", "F6-3", "fails"), ("adopt", ADOPTIONS[0])]),

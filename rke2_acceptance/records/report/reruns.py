@@ -39,13 +39,14 @@ def find_unblocked_failure(
         for record in failing
         if not record.is_refusal and evaluator.can_block(graph.get_gate(record.gate))
     }
-    # The failing gate was admitted once, so it does not wait for a gate that has never run.
-    records = (*log.current.records.values(), *log.current.invalidated.values())
-    due_again_ids = {record.gate for record in records}.intersection(
+    open_ids = {
         status.gate.id
         for status in statuses
         if _holds_back_dependents(status) and evaluator.can_block(status.gate)
-    )
+    }
+    # The failing gate was admitted once, so it does not wait for a gate that has never run.
+    records = (*log.current.records.values(), *log.current.invalidated.values())
+    due_again_ids = open_ids.intersection(record.gate for record in records)
     stale_ids = {
         status.gate.id for status in statuses if evaluator.needs_repeat_after_restore(status.key)
     }
@@ -57,11 +58,18 @@ def find_unblocked_failure(
         is_restore_test = gate.phase in graph.rules.whole_steps
         return has_refusal and is_restore_test and not needs_escalation(gate, record, log)
 
+    def waits_for_new_nodes(gate: Gate) -> bool:
+        """Return whether a drill would repeat a gate for nodes that lack that gate's own checks."""
+        gaps = evaluator.list_coverage_gaps(gate) if gate.needs_authorization else []
+        earlier = (other for gap in gaps for other in graph.list_prerequisites(gap.gate))
+        return any(other.id in open_ids for other in earlier)
+
     for record in sorted(failing, key=waits_for_refusal):
         selected = _add_stale_prerequisites(list_gates_to_rerun(record, graph), stale_ids, graph)
         if not any(
             not failing_ids.isdisjoint(graph.get_transitive_prerequisites(gate.id))
             or any(other.id in due_again_ids for other in graph.list_prerequisites(gate))
+            or waits_for_new_nodes(gate)
             for gate in selected
         ):
             return record

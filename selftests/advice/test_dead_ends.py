@@ -235,6 +235,15 @@ def test_a_refusal_takes_back_only_its_own_start_of_a_users_drill(starts):
                 ("adopt", ADOPTIONS[2]),
             ],
         ),
+        (
+            "before F6",
+            [
+                ("drill", "F6-2R", "is killed"),
+                ("drill", "F6-3", "is interrupted"),
+                ("restore_by_hand",),
+                ("adopt", ADOPTIONS[1]),
+            ],
+        ),
         ("running", [("run", "-m gate_b"), ("run", "-m gate_c"), ("drill", "C.5", "is killed")]),
         (
             "running",

@@ -64,6 +64,9 @@ def list_due_runs(statuses: Sequence[GateStatus], log: LogState) -> list[DueRun]
     after_restore = [status for status in runnable if waits_for_restore(status, log)]
     due = _list_open_statuses(runnable, graph)
     due = [status for status in due if status not in after_restore]
+    if restore := _find_needed_restore(due, runnable, graph):
+        runnable.remove(restore)
+        due.insert(0, restore)
     unadopted_ids = _list_unadopted_gates(log)
     runs: list[DueRun] = []
     for phase in graph.steps:
@@ -109,6 +112,20 @@ def _list_open_statuses(statuses: Sequence[GateStatus], graph: TaskGraph) -> lis
     return [
         status for status in due if not (status.misses_new_nodes and status.gate.id in repeated_ids)
     ]
+
+
+def _find_needed_restore(
+    due: Sequence[GateStatus], runnable: Sequence[GateStatus], graph: TaskGraph
+) -> GateStatus | None:
+    """Return a restore drill that was adopted as not done, if a due drill must check its result."""
+    needed_ids = {
+        gate_id for status in due if status.gate.drill for gate_id in status.gate.depends_on
+    }
+    for status in runnable:
+        is_not_done = _get_verdict(status) is Verdict.DEFERRED and status not in due
+        if status.gate.id == graph.rules.restore_gate and is_not_done:
+            return status if status.gate.id in needed_ids else None
+    return None
 
 
 def _list_unadopted_gates(log: LogState) -> set[str]:

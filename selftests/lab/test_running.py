@@ -196,13 +196,13 @@ def test_the_faults_are_listed(tmp_path):
 @pytest.mark.thorough
 def test_a_rehearsal_resumes_at_the_applied_phase(tmp_path):
     """Each run starts a new lab, but the cluster does not shrink between runs."""
-    for phases, expected in ((["c"], "c"), (["b"], "c"), ([], "c")):
+    for replies in ({"c": {"ok": True, "left_phase": "0"}}, {"b": {"ok": True}}, {}):
         process = start("serve", "--control", f"--reports={tmp_path}")
         read_reply(process)
-        for phase in phases:
-            assert send_command(process, apply=phase) == {"ok": True}
+        for phase, reply in replies.items():
+            assert send_command(process, apply=phase) == reply
         process.communicate(timeout=60)
-        assert (tmp_path / ".lab" / "applied").read_text().strip() == expected
+        assert (tmp_path / ".lab" / "applied").read_text().strip() == "c"
 
 
 def test_the_seed_is_created_once(tmp_path):

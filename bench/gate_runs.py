@@ -86,6 +86,8 @@ def _run_test(
     names = inspect.signature(test).parameters
     reader = GateReader(client)
     fixtures = {"cluster": client.cluster, "node": node, "wait": wait, "record": lambda *_: None}
+    # These gates read the run's log only after a container has crashed, and the lab is healthy.
+    fixtures["run"] = None
     for name in names.keys() & OBSERVERS:
         fixtures[name] = get_observer_class(name)(client.cluster, client)
     if node:

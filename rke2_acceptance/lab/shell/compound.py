@@ -218,13 +218,13 @@ async def _dispatch_command(
         rc = await shell.functions[argv[0]](shell, io)
         shell.arguments = outer
         return rc
-    if argv[0] in BUILTINS and not assigned:
-        return await Invocation(shell, tuple(argv), io).run(BUILTINS[argv[0]])
     if argv[0] in BUILTINS:
         before = {name: shell.variables[name] for name in assigned if name in shell.variables}
         shell.variables |= assigned
         rc = await Invocation(shell, tuple(argv), io).run(BUILTINS[argv[0]])
-        shell.variables = {k: v for k, v in shell.variables.items() if k not in assigned} | before
+        for name in assigned:
+            shell.variables.pop(name, None)
+        shell.variables |= before
         return rc
     inner = shell.fork(variables=shell.variables | assigned) if assigned else shell
     return await inner.execute(argv, io)

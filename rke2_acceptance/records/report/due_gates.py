@@ -118,14 +118,12 @@ def _find_needed_restore(
     due: Sequence[GateStatus], runnable: Sequence[GateStatus], graph: TaskGraph
 ) -> GateStatus | None:
     """Return a restore drill that was adopted as not done, if a due drill must check its result."""
-    needed_ids = {
-        gate_id for status in due if status.gate.drill for gate_id in status.gate.depends_on
-    }
-    for status in runnable:
-        is_not_done = _get_verdict(status) is Verdict.DEFERRED and status not in due
-        if status.gate.id == graph.rules.restore_gate and is_not_done:
-            return status if status.gate.id in needed_ids else None
-    return None
+    restore_id = graph.rules.restore_gate
+    restore = next((status for status in runnable if status.gate.id == restore_id), None)
+    if restore is None or _get_verdict(restore) is not Verdict.DEFERRED or restore in due:
+        return None
+    is_needed = any(status.gate.drill and restore_id in status.gate.depends_on for status in due)
+    return restore if is_needed else None
 
 
 def _list_unadopted_gates(log: LogState) -> set[str]:

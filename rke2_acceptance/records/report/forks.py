@@ -54,9 +54,9 @@ def _list_steps(verification: Verification) -> Iterator[_Step]:
     conflict = verification.conflict
     sides = conflict and _choose_revisions(folder, conflict)
     if sides:
-        local, pulled, keeps_own = sides
-        revision = shlex.quote(pulled if keeps_own else local)
-        whose = "the pulled log" if keeps_own else "your own log"
+        winner, loser, keeps_local = sides
+        revision = shlex.quote(loser)
+        whose = "the pulled log" if keeps_local else "your own log"
     elif conflict:
         text = (
             "Git does not have both logs without conflict markers here, so get them from the "
@@ -80,10 +80,9 @@ def _list_steps(verification: Verification) -> Iterator[_Step]:
         yield "Read the reports named above, or run `status` on their log if it still exists.", ""
     yield "Finish its undos and its restore there, because the other log does not know them.", ""
     if sides:
-        kept = shlex.quote(local if keeps_own else pulled)
-        command = f"{git} restore --source={kept} --staged --worktree -- ."
+        command = f"{git} restore --source={shlex.quote(winner)} --staged --worktree -- ."
         choice = "Keep your own log, which has the cluster's current gates"
-        if not keeps_own:
+        if not keeps_local:
             # Git does not know a report that was never committed, and would leave it behind.
             command = f"mv {_quote(folder)}/*.html {_quote(aside)}/; {command}"
             choice = "Take the pulled log and its reports"
@@ -98,7 +97,7 @@ def _list_steps(verification: Verification) -> Iterator[_Step]:
 
 
 def _choose_revisions(folder: Path, conflict: GitConflict) -> tuple[str, str, bool] | None:
-    """Return the local revision, the pulled one, and whether the local log is to be kept.
+    """Return the revision to keep, the one to give up, and whether the former is the local one.
 
     The pulled log is kept unless only the local one is the holder's. Giving that one up would
     leave a log that is behind the holder's for good. Return None if Git does not have both logs.
@@ -108,11 +107,13 @@ def _choose_revisions(folder: Path, conflict: GitConflict) -> tuple[str, str, bo
         if not diff or _has_markers(folder, local) or _has_markers(folder, pulled):
             continue
         with suppress(RecordError):
-            own, other = (
+            local_lines, pulled_lines = (
                 [LogLine.decode(line[1:]) for line in diff.splitlines() if line.startswith(prefix)]
                 for prefix in (b"-{", b"+{")
             )
-            return local, pulled, _has_gates_of_holder(own) and not _has_gates_of_holder(other)
+            if _has_gates_of_holder(local_lines) and not _has_gates_of_holder(pulled_lines):
+                return local, pulled, True
+            return pulled, local, False
     return None
 
 

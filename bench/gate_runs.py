@@ -5,6 +5,7 @@ from __future__ import annotations
 import inspect
 from functools import cache, partial
 from importlib import import_module
+from types import SimpleNamespace
 from typing import TYPE_CHECKING, Any, Final
 
 from rke2_acceptance.cluster.queries.polling import poll_until
@@ -87,7 +88,12 @@ def _run_test(
     reader = GateReader(client)
     fixtures = {"cluster": client.cluster, "node": node, "wait": wait, "record": lambda *_: None}
     # These gates read the run's log only after a container has crashed, and the lab is healthy.
-    fixtures["run"] = None
+    fixtures["run"] = SimpleNamespace(
+        cluster=client.cluster,
+        ledger=SimpleNamespace(read=None),
+        current=SimpleNamespace(facts={}),
+        record_fact=fixtures["record"],
+    )
     for name in names.keys() & OBSERVERS:
         fixtures[name] = get_observer_class(name)(client.cluster, client)
     if node:

@@ -98,9 +98,16 @@ kind: StorageClass
 metadata:
   name: ceph-rbd
 provisioner: rbd.csi.ceph.com
+allowVolumeExpansion: true
 parameters:
   clusterID: {fsid}
   pool: {POOL}
+  csi.storage.k8s.io/provisioner-secret-name: csi-rbd-secret
+  csi.storage.k8s.io/provisioner-secret-namespace: kube-system
+  csi.storage.k8s.io/controller-expand-secret-name: csi-rbd-secret
+  csi.storage.k8s.io/controller-expand-secret-namespace: kube-system
+  csi.storage.k8s.io/node-stage-secret-name: csi-rbd-secret
+  csi.storage.k8s.io/node-stage-secret-namespace: kube-system
 """,
     }
 

@@ -1,59 +1,49 @@
-"""What the gates share: the types of their fixtures, retries, soft checks and assertions.
+"""What the gates share: the types of their fixtures, and their assertions.
 
 These helpers call the package's internal modules, so that the gates need not. When you move edited
-gates to a new release, take this file from that release.
+gates to a new release, take the files of this directory from that release.
 """
 
 from __future__ import annotations
 
-import inspect
 from collections.abc import Callable, Mapping, Sequence
-from contextlib import AbstractContextManager, contextmanager
-from contextvars import ContextVar
+from contextlib import contextmanager
 from dataclasses import replace
-from functools import partial, wraps
-from itertools import chain, repeat
-from typing import TYPE_CHECKING, Any, Final, NoReturn, ParamSpec
+from typing import TYPE_CHECKING, Any, Final, NoReturn
 
 from rke2_acceptance.api import (
     CheckFailedError,
     Diagnose,
-    assert_eventually,
     check_all,
     explain_failure,
     require_no_findings,
-    soft_assertions,
 )
-from rke2_acceptance.cluster.inventory.pools import is_pool_taint, list_platform_workers
-from rke2_acceptance.cluster.queries.assertions import collect_failures
-from rke2_acceptance.cluster.queries.findings import NO_HINT, Hint, ProvisionalFinding
+from rke2_acceptance.cluster.inventory.pools import list_platform_workers
+from rke2_acceptance.cluster.queries.findings import Hint
 from rke2_acceptance.cluster.queries.gate_warnings import record_warnings, require_only_warnings
 from rke2_acceptance.cluster.queries.host.units import Units, format_unit_hint
 from rke2_acceptance.cluster.queries.polling import (
     after_restart_policy,
     cilium_start_policy,
     csi_start_policy,
-    node_join_policy,
-    node_ready_policy,
-    wait_for,
 )
-from rke2_acceptance.cluster.queries.query import BoundQueryMethod, Observer
 from rke2_acceptance.cluster.queries.subjects import Kind, Subject
 from rke2_acceptance.cluster.transport import lazy_kubernetes
 from rke2_acceptance.common.findings.attestations import Attestation
 from rke2_acceptance.common.messages.text import format_count, join_abbreviated
 from rke2_acceptance.components.argocd.argocd import ArgoCd, check_installed_elsewhere
+from rke2_acceptance.components.ceph.csi.class_secrets import list_secret_uses
+from rke2_acceptance.components.ceph.csi.class_settings import ClassSettings, list_class_problems
 from rke2_acceptance.components.ceph.inventory_keys import require_ceph
 from rke2_acceptance.components.cilium.agents import AGENT_LOGS, OPERATOR_LOGS
-from rke2_acceptance.components.nodes.readiness import NOT_READY_TAINTS, format_unlisted_node_hint
+from rke2_acceptance.components.nodes.readiness import format_unlisted_node_hint
 from rke2_acceptance.components.nodes.settings import require_setting
 from rke2_acceptance.components.nodes.units import (
     check_no_crash_loop,
     check_unit_running,
     check_units_stay_up,
 )
-from rke2_acceptance.components.pods.assertions import convert_pods, describe_pods, get_pod_nodes
-from rke2_acceptance.components.pods.crashes import CrashWatch, watch_pods
+from rke2_acceptance.components.pods.assertions import describe_pods, get_pod_nodes
 from rke2_acceptance.components.pods.rollouts import Rollouts, check_rollout_completes_in_time
 from rke2_acceptance.components.preconditions import bastion
 from rke2_acceptance.components.preconditions.checkouts import allow_untracked_files
@@ -68,27 +58,68 @@ from rke2_acceptance.components.workers.agents import (
     check_worker_joined,
     check_worker_joins_through_vip,
     format_label_hint,
-    format_taint,
 )
 from rke2_acceptance.records.applylog.health.results import LEFT_OUT
-from rke2_acceptance.records.applylog.state.disruptions import was_disrupted
+
+from .retries import (
+    assert_after_cilium_starts,
+    assert_after_crash,
+    assert_after_csi_starts,
+    assert_after_election,
+    assert_after_join,
+    assert_after_restart,
+    assert_once_node_is_ready,
+    check_softly,
+    retry,
+    soft_checks,
+    softly,
+    watch_for_crashes,
+)
+from .taints import (
+    are_not_ready_taints,
+    format_taints,
+    get_control_plane_taint,
+    has_taint,
+    list_unexpected_taints,
+)
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator
-    from datetime import datetime
 
-    from kubernetes.client import ApiClient, V1Pod, V1Taint
+    from kubernetes.client import ApiClient, V1Pod, V1StorageClass
     from testinfra.modules.service import Service
 
     from rke2_acceptance.api import Ceph, Cluster, Findings, Node, Wait
     from rke2_acceptance.cluster.inventory.parts import Part
     from rke2_acceptance.cluster.queries.host.units import Unit
     from rke2_acceptance.cluster.queries.kube.nodes import RegisteredNode
+    from rke2_acceptance.cluster.queries.query import BoundQueryMethod
     from rke2_acceptance.components.nodes.rke2 import Rke2
     from rke2_acceptance.components.preconditions.bastion import BastionState
     from rke2_acceptance.components.secrets.at_rest import SecretRef
     from rke2_acceptance.components.vip.vip import VipStatus
     from rke2_acceptance.session.run import Run
+
+# The gates import these from here too, and so do gates that were edited under an earlier release.
+__all__ = [
+    "are_not_ready_taints",
+    "assert_after_cilium_starts",
+    "assert_after_crash",
+    "assert_after_csi_starts",
+    "assert_after_election",
+    "assert_after_join",
+    "assert_after_restart",
+    "assert_once_node_is_ready",
+    "check_softly",
+    "format_taints",
+    "get_control_plane_taint",
+    "has_taint",
+    "list_unexpected_taints",
+    "retry",
+    "soft_checks",
+    "softly",
+    "watch_for_crashes",
+]
 
 # These are the types of the fixtures that provide a function. `pytest --fixtures` describes them.
 Record = Callable[[str, object], None]
@@ -98,140 +129,15 @@ Statement = Callable[..., Attestation]
 Blocked = Callable[[str], NoReturn]
 Defer = Callable[[str], NoReturn]
 
-P = ParamSpec("P")
-
 client: Final = lazy_kubernetes
 """The same classes as `from kubernetes import client`, each imported when it is first used."""
 
 SHOW_CILIUM_LOGS: Final = Diagnose(f"{AGENT_LOGS}\n{OPERATOR_LOGS}")
 
-# Outside `soft_checks`, nothing would report a collected failure, so it is raised at once.
-_SOFTLY: ContextVar[Callable[..., AbstractContextManager[None]]] = ContextVar(
-    "softly", default=explain_failure
-)
-
-
-@contextmanager
-def soft_checks() -> Iterator[None]:
-    """Collect the failures of `softly` and `check_softly`, and raise them together at the end."""
-    with soft_assertions() as collect:
-        token = _SOFTLY.set(collect)
-        try:
-            yield
-        finally:
-            _SOFTLY.reset(token)
-
-
-def softly(
-    where: str = "",
-    hint: Hint = NO_HINT,
-    *,
-    may_be_effect: bool = False,
-    subjects: Sequence[Subject] = (),
-) -> AbstractContextManager[None]:
-    """Let the test continue if the block fails or is inconclusive, and add a place and a hint."""
-    return _SOFTLY.get()(where, hint, may_be_effect=may_be_effect, subjects=subjects)
-
-
-def check_softly(check: Callable[P, Findings | None], *args: P.args, **kwargs: P.kwargs) -> None:
-    """Call a `check_…` or `assert_…` function, and let the test continue if it does not pass."""
-    with softly():
-        require_no_findings(check(*args, **kwargs) or ())
-
 
 def assert_only_warnings(record: Record, findings: Findings) -> None:
     """Record the warnings among the findings, and assert that there are no other findings."""
     require_only_warnings(record, findings)
-
-
-def retry(
-    repeat_assertions: Callable[[Callable[[], None], Wait, Cluster, str], None],
-    *,
-    until: str,
-    hint: Hint = NO_HINT,
-    may_be_effect: bool = False,
-    subjects: Sequence[Subject] = (),
-    then: Callable[..., None] = lambda: None,
-) -> Callable[[Callable[..., None]], Callable[..., None]]:
-    """Run the test with `soft_checks`, and repeat it with fresh results until it passes.
-
-    Args:
-        repeat_assertions: A helper such as `assert_after_restart`, which sets the timeout.
-        until: The awaited condition for messages. It may name a fixture, as in `{node.name}`.
-        hint: What the operator should do about a failure that has no hint of its own.
-        may_be_effect: Whether another fault can make a bare `assert` of the test fail.
-        subjects: What to examine for a failure that names no subject of its own.
-        then: Further assertions that run once after the test has passed. They take fixtures too.
-    """
-
-    def decorate(test: Callable[..., None]) -> Callable[..., None]:
-        test_names = inspect.signature(test).parameters
-        then_names = inspect.signature(then).parameters
-
-        @wraps(test)
-        def run_test(**fixtures: Any) -> None:
-            cached = {name: fixtures[name] for name in test_names}
-            fresh = {
-                name: _FreshObserver(value) if isinstance(value, Observer) else value
-                for name, value in cached.items()
-            }
-            # Only the first attempt may use the results that the phase has already fetched.
-            arguments = chain([cached], repeat(fresh))
-            crashes = CrashWatch(fixtures["pods"], partial(_was_disrupted, fixtures["run"]))
-
-            def attempt() -> None:
-                with (
-                    crashes.attempt(),
-                    explain_failure(hint=hint),
-                    soft_checks(),
-                    softly(may_be_effect=may_be_effect, subjects=subjects),
-                ):
-                    test(**next(arguments))
-
-            description = until.format(**fixtures)
-            repeat_assertions(attempt, fixtures["wait"], fixtures["cluster"], description)
-            then(**{name: fixtures[name] for name in then_names})
-
-        # pytest provides the fixtures that the signature names.
-        names = dict.fromkeys([*test_names, *then_names, "cluster", "wait", "pods", "run"])
-        parameters = [inspect.Parameter(name, inspect.Parameter.KEYWORD_ONLY) for name in names]
-        vars(run_test)["__signature__"] = inspect.Signature(parameters)
-        return run_test
-
-    return decorate
-
-
-def watch_for_crashes(pods: Iterable[V1Pod]) -> None:
-    """Make `@retry` repeat a passing test while one of the pods' containers has just crashed.
-
-    Such a container must keep running for 45 s, and another exit fails the test at once.
-    """
-    watch_pods(convert_pods(pods))
-
-
-def _was_disrupted(run: Run, node: str, moment: datetime) -> bool:
-    """Return whether a drill in the run's log was affecting the node at that moment."""
-    servers = [server.name for server in run.cluster.control_planes]
-    return was_disrupted(run.ledger.read().lines, node, moment, servers)
-
-
-class _FreshQuery(BoundQueryMethod[Any, ..., Any]):
-    """A query that is sent on every call."""
-
-    def __call__(self, *args: Any, **kwargs: Any) -> Any:
-        return self.refresh(*args, **kwargs)
-
-
-class _FreshObserver:
-    """A proxy for a fixture such as `nodes`, whose queries bypass the cache."""
-
-    def __init__(self, observer: Observer) -> None:
-        self._observer = observer
-
-    def __getattr__(self, name: str) -> Any:
-        value = getattr(self._observer, name)
-        is_query = isinstance(value, BoundQueryMethod)
-        return _FreshQuery(value.definition, value.observer) if is_query else value
 
 
 @contextmanager
@@ -257,59 +163,6 @@ def explain_unit_state(unit: Unit, node: Node) -> Iterator[None]:
 def only_seems_to_run(service: Service, unit: Unit) -> bool:
     """Return whether `is_running` is true of a unit that has exited, is masked or is reloading."""
     return bool(check_unit_running(unit, "") and service.is_running)
-
-
-def assert_after_election(
-    assertions: Callable[[], None], wait: Wait, cluster: Cluster, description: str
-) -> None:
-    """Repeat failed assertions for as long as keepalived may need to elect the VIP's holder."""
-    wait_for(lambda: collect_failures(assertions), wait, cluster.limits, description)
-
-
-def assert_after_restart(
-    assertions: Callable[[], None], wait: Wait, cluster: Cluster, description: str
-) -> None:
-    """Repeat failed assertions for as long as pods may need to recover from a restart."""
-    assert_eventually(assertions, wait, after_restart_policy(cluster.limits), description)
-
-
-def assert_after_crash(
-    assertions: Callable[[], None], wait: Wait, cluster: Cluster, description: str
-) -> None:
-    """Repeat the assertions only if they pass, but a container has just restarted."""
-    findings = collect_failures(assertions)
-    if any(isinstance(finding, ProvisionalFinding) for finding in findings):
-        assert_after_restart(assertions, wait, cluster, description)
-    else:
-        require_no_findings(findings)
-
-
-def assert_after_cilium_starts(
-    assertions: Callable[[], None], wait: Wait, cluster: Cluster, description: str
-) -> None:
-    """Repeat failed assertions for as long as Cilium may need to start."""
-    assert_eventually(assertions, wait, cilium_start_policy(cluster.limits), description)
-
-
-def assert_after_csi_starts(
-    assertions: Callable[[], None], wait: Wait, cluster: Cluster, description: str
-) -> None:
-    """Repeat failed assertions for as long as the CSI driver may need to start."""
-    assert_eventually(assertions, wait, csi_start_policy(cluster.limits), description)
-
-
-def assert_after_join(
-    assertions: Callable[[], None], wait: Wait, cluster: Cluster, description: str
-) -> None:
-    """Repeat failed assertions for as long as a worker may need to register."""
-    assert_eventually(assertions, wait, node_join_policy(cluster.limits), description)
-
-
-def assert_once_node_is_ready(
-    assertions: Callable[[], None], wait: Wait, cluster: Cluster, description: str
-) -> None:
-    """Repeat failed assertions for as long as a node may need to become Ready."""
-    assert_eventually(assertions, wait, node_ready_policy(cluster.limits), description)
 
 
 def assert_no_crash_loop(
@@ -452,42 +305,18 @@ def get_ceph_settings(cluster: Cluster) -> tuple[Ceph, SecretRef]:
     return require_ceph(cluster), get_ceph_secret_ref(cluster)
 
 
-def get_control_plane_taint(cluster: Cluster) -> str:
-    """Return the taint that the inventory expects on servers, as `key=value:effect`."""
-    return format_taint(require_setting(cluster.control_plane_taint, "control_plane_taint"))
-
-
-def has_taint(taints: Iterable[str], expected: str) -> bool:
-    """Return whether one of the taints keeps pods away at least as strictly as the expected one."""
-    name, strictness = _parse_taint(expected)
-    return any(
-        other_name == name and other_strictness >= strictness
-        for other_name, other_strictness in map(_parse_taint, taints)
+def list_storage_class_problems(storage_class: V1StorageClass, cluster: Cluster) -> list[str]:
+    """Return how the installed class differs from what F2.pre demands of the class in Git."""
+    parameters = storage_class.parameters or {}
+    settings = ClassSettings(
+        name=require_ceph(cluster).storage_class,
+        provisioner=storage_class.provisioner,
+        allows_expansion=bool(storage_class.allow_volume_expansion),
+        reclaim_policy=storage_class.reclaim_policy or "Delete",
+        pool=parameters.get("pool", ""),
+        secrets=tuple(list_secret_uses(parameters)),
     )
-
-
-def _parse_taint(taint: str) -> tuple[str, int]:
-    """Return what identifies a taint of the form `key=value:effect`, and how strict it is."""
-    name, _, effect = taint.rpartition(":")
-    if name.startswith("node-role.kubernetes.io/"):
-        # The key names the role, and the value has no meaning.
-        name = name.partition("=")[0]
-    return name, {"PreferNoSchedule": 1, "NoSchedule": 2, "NoExecute": 3}.get(effect, 0)
-
-
-def are_not_ready_taints(taints: Iterable[V1Taint] | None) -> bool:
-    """Return whether Kubernetes or Cilium has set all of these because the node is not ready."""
-    return all(taint.key in NOT_READY_TAINTS for taint in taints or ())
-
-
-def list_unexpected_taints(node: Node, taints: Iterable[V1Taint] | None) -> list[V1Taint]:
-    """Return an agent's taints, without those that it may have if it has its own `label`."""
-    return [taint for taint in taints or () if not is_pool_taint(node, taint.key)]
-
-
-def format_taints(taints: Iterable[V1Taint] | None) -> list[str]:
-    """Return each of a node's taints as `key=value:effect`."""
-    return [format_taint(taint) for taint in taints or ()]
+    return list(list_class_problems(settings, cluster))
 
 
 def exclude_replaced_pods(pods: Sequence[Any]) -> list[Any]:
@@ -533,15 +362,21 @@ def assert_only_workers_are_labelled(kube: ApiClient, cluster: Cluster, record: 
             ):
                 assert name in labels, f"{name} is not registered under that name"
         for name in sorted(expected.keys() & labels.keys()):
-            own = expected[name]
-            value = labels[name].get(own.key)
-            with softly(name, format_label_hint(cluster.node(name), own, cluster)):
-                assert value == own.value, f"{own.key} is {value!r}, expected {own.value!r}"
-        for name, own in sorted(pools.items()):
-            is_shared = any(labels.get(worker, {}).get(own.key) == own.value for worker in workers)
+            wanted = expected[name]
+            value = labels[name].get(wanted.key)
+            with softly(name, format_label_hint(cluster.node(name), wanted, cluster)):
+                assert value == wanted.value, (
+                    f"{wanted.key} is {value!r}, expected {wanted.value!r}"
+                )
+        for name, wanted in sorted(pools.items()):
+            is_shared = any(
+                labels.get(worker, {}).get(wanted.key) == wanted.value for worker in workers
+            )
             with softly(name, Hint("choose a `label` that only its pool has, or remove `label`")):
-                assert not is_shared, f"its `label` {own.key} is also on a platform worker"
-                assert own.key != "kubernetes.io/hostname", f"its `label` {own.key} names no pool"
+                assert not is_shared, f"its `label` {wanted.key} is also on a platform worker"
+                assert wanted.key != "kubernetes.io/hostname", (
+                    f"its `label` {wanted.key} names no pool"
+                )
         for name in sorted(set(labelled) - listed):
             with softly(name, format_unlisted_node_hint(name), may_be_effect=True):
                 assert name in listed, f"{name} has the worker label, but is not in the inventory"

@@ -13,7 +13,7 @@ _OBSTACLES = {
     Question.QUORUM: "etcd cannot spare the server now.",
     Question.OUTAGE: "The cluster has too few servers to keep its API.",
     Question.API: "No other API server is ready.",
-    Question.VIP: "No other server runs keepalived.",
+    Question.VIP: "No other server runs a keepalived that is outside the FAULT state.",
     Question.DATASTORE: "A server's next start would reset etcd or change its datastore.",
     Question.CONFIGURATION: "RKE2 would not start with the settings on disk.",
     Question.PREREQUISITES: "The host lacks something that RKE2 needs to start.",
@@ -38,9 +38,13 @@ node would return. A warning is printed before its command is sent.
 command names. W-1 and W-2 have their own rules about the other agents.
 - A restart in `undo_command` is checked before the fault, and only for etcd's other members and \
 the node's next start. The undo itself never waits.
-- A plain drill is a test of yours that sends its own commands. It is refused for etcd's quorum \
-only if another member was already down, and for the datastore only on a healthy server that it \
-has not stopped yet. Differing addresses of a datastore only warn.
+- A plain drill is a test of yours that sends its own commands. It may stop all servers on \
+purpose, so it is refused for etcd's quorum only if another member was down before it began. For \
+example, it may not stop cp1 while cp3 has failed. A setting that would reset etcd or change the \
+datastore refuses only its first stop of a healthy server. If the servers merely name different \
+addresses of a datastore, it gets a warning.
+- A roll does refuse an etcd server while port 2379 or 2380 is blocked between the servers, \
+unless that server is resumed or replaced. `--accept` names this as `next.rejoin`.
 - An upgrade may change the version, and a replaced host has gates of its own for its first start.
 - `restore` compares the version with its snapshot, and corrects the servers' tokens itself.
 

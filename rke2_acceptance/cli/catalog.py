@@ -18,6 +18,7 @@ from typing import TYPE_CHECKING, Final
 from rke2_acceptance.cli.declarations import load_for_listing
 from rke2_acceptance.cli.help import Help, wrap
 from rke2_acceptance.cli.selectors import PHASES, find_gate, find_phase
+from rke2_acceptance.cli.terms import TERMS, describe_term, label_first_lines
 from rke2_acceptance.cli.usage import UsageError
 from rke2_acceptance.cluster.inventory.health_checks import (
     CHECKS,
@@ -35,7 +36,6 @@ from rke2_acceptance.common.messages.argument_errors import explain_unknown_argu
 from rke2_acceptance.common.messages.text import get_terminal_width, quote_argument, suggest_names
 from rke2_acceptance.common.workstation.installation import COMMAND_NAME, SUITE_DIR
 from rke2_acceptance.procedures.gates import (
-    FREEZE_ADVICE,
     Gate,
     GateScope,
     build_graph,
@@ -97,6 +97,7 @@ For a check (H7 or etcd-quota), a gate (node.etcd or C.1) or a phase (c), descri
 verifies, what it needs, and how to run it. For the runbook, this includes its \
 escalation and rollback.
 For FREEZE, print what is forbidden after a failed restore, and the options for recovery.
+For a verdict (BLOCKED), the latch or the lock, print what it means and what to do.
 With --inventory or $RKE2_INVENTORY, describe it as it applies to that cluster."""
 
 
@@ -180,6 +181,7 @@ def _list_explainable() -> list[str]:
         *(gate.id for gate in list_gates()),
         *(name for check in CHECKS for name in (check.id, check.name)),
         "FREEZE",
+        *TERMS,
         *_list_gate_ids(),
         NETWORK_CHECK,
         "preflight",
@@ -269,8 +271,8 @@ def explain(arguments: list[str]) -> int:
 def _describe(word: str, cluster: Cluster | None) -> str:
     """Return the description of what the word names, which may carry a node, as in `C.3[cp1]`."""
     graph = build_graph(cluster)
-    if word.upper() in {"FREEZE", "FROZEN"}:
-        return _format_rows("FREEZE: an etcd restore stopped halfway", _describe_freeze())
+    if term := describe_term(word):
+        return _format_rows(*term)
     if gate := find_gate(word.partition("[")[0]):
         gate = graph.get_gate(gate.id)
         return _format_rows(f"{gate.id}: {gate.title}", _describe_gate(gate, graph))
@@ -392,7 +394,7 @@ def _describe_gate(gate: Gate, graph: TaskGraph) -> Iterator[tuple[str, str]]:
             command = f"{COMMAND_NAME} explain {gate.phase.value}"
             yield "escalation", f"Only when both are ruled out, see `{command}`."
         else:
-            yield from _label_first_lines(rollback.rows)
+            yield from label_first_lines(rollback.rows)
     if gate.acceptable:
         yield "accept", "Repair a failure if you can. To go on without a repair, record why:"
         yield "", f"{COMMAND_NAME} --accept='{gate.id}: REASON' --operator=NAME"
@@ -412,53 +414,7 @@ def _format_rollbacks(phase: Step, graph: TaskGraph) -> Iterator[str]:
     ids = (gate.id for gate in graph.list_step_gates(phase))
     for rollback, gate_ids in group_by_rollback(ids, graph).items():
         heading = f"If one of these gates keeps failing: {', '.join(gate_ids)}"
-        yield _format_rows(heading, _label_first_lines(rollback.rows))
-
-
-def _describe_freeze() -> Iterator[tuple[str, str]]:
-    """Yield the labelled rows that describe a FREEZE and the ways out of it."""
-    from rke2_acceptance.components.restore_drill.seal import SEAL_DIR
-
-    yield (
-        "meaning",
-        (
-            "The restore failed or was interrupted after its reset had begun. The suite undoes "
-            "nothing and locks every drill. Touch nothing, and install no add-ons or workloads."
-        ),
-    )
-    yield (
-        "state",
-        (
-            f"`{COMMAND_NAME} status` and the report show what was observed. RKE2 moves the old "
-            "database to db/etcd-old-*, writes db/reset-flag once the snapshot is restored, and "
-            "removes the flag at the next normal start. If the reset failed before it wrote the "
-            "flag, the database may be missing or incomplete."
-        ),
-    )
-    yield from _label_first_lines(FREEZE_ADVICE.rows)
-    yield (
-        "starting",
-        (
-            f"A server refuses to start while {SEAL_DIR} contains a file named sealed-* or "
-            "reset-*. Do not remove that file by hand."
-        ),
-    )
-    yield (
-        "restoring",
-        (
-            f"`{COMMAND_NAME} restore status` shows the servers as they are now, and prints each "
-            "command of options 1 and 2 once it is safe."
-        ),
-    )
-    yield "afterwards", f"{COMMAND_NAME} --clear-latch='NAME: which option recovered the cluster'"
-    yield "", f"Then run the gates that `{COMMAND_NAME} status` lists."
-
-
-def _label_first_lines(rows: dict[str, list[str]]) -> Iterator[tuple[str, str]]:
-    """Yield each line as a row. Only the first line under a label carries that label."""
-    for label, lines in rows.items():
-        for index, line in enumerate(lines):
-            yield "" if index else label, line
+        yield _format_rows(heading, label_first_lines(rollback.rows))
 
 
 def _describe_effect(gate: Gate) -> str:

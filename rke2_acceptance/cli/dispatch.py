@@ -114,7 +114,8 @@ def _run(name: str, arguments: list[str]) -> int:
     except RejectedArgumentsError as error:
         own_options = subcommand.get_help(arguments).options if subcommand else ALL_OPTIONS
         options = [*own_options, *_UNLISTED_OPTIONS]
-        command = f"{COMMAND_NAME} {name}".strip()
+        # The overview lists no options of a run, but the help of `run` does.
+        command = f"{COMMAND_NAME} {name or 'run'}"
         raise UsageError(explain_argparse_error(str(error), options, command)) from None
 
 

@@ -119,6 +119,8 @@ SUBCOMMANDS: Final = {
 }
 GLOBAL_OPTIONS: Final = {
     "-h, --help": "show this help, or that of the command before it",
+    "--inventory FILE": "use the cluster that this file describes",
+    "--lab": "use the simulated cluster instead",
     "--version": "print the version",
     "--completion SHELL": "print the tab completion script for bash or zsh",
 }
@@ -126,8 +128,6 @@ _LOG_COMMANDS: Final = ("show", "dod", "verify", "render")
 _EXAMPLES: Final = (
     ("health --lab --lab-inventory=load-balancer", "try it out"),
     ("health --ssh my-server", "check a real cluster"),
-    ("explain H6.no-copy", "see what a finding means"),
-    ("network --ssh my-server", "test the pod network"),
     ("init --ssh my-server", "write cluster.yaml"),
     ("upgrade check --ssh my-server", "see if it can be upgraded"),
 )
@@ -170,6 +170,8 @@ def format_unknown_command(word: str) -> str:
     commands = {name: name for name in SUBCOMMANDS} | {"version": "--version", "help": "--help"}
     commands |= {name: f"log {name}" for name in _LOG_COMMANDS} | {"check": "health"}
     commands["completion"] = "--completion bash"
+    # The most similar name would be `restore`.
+    commands |= dict.fromkeys(("report", "html"), "log render")
     if gate := find_gate(word):
         suggestion = f"run {gate.id}"
     elif phase := find_phase(word):

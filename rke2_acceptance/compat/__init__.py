@@ -24,6 +24,8 @@ MOVED_PACKAGES: Final = {
     "preflight": "operations.preflight",
     "procedure": "procedures.model",
     "queries": "cluster.queries",
+    "records.report.advice": "records.standing.advice",
+    "records.report.drill_advice": "records.standing.drill_advice",
     "report": "records.report",
     "restore": "operations.restore",
     "roll_checks": "operations.roll_checks",

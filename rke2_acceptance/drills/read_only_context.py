@@ -15,7 +15,7 @@ from operator import not_
 from typing import TYPE_CHECKING, Any, Protocol, TypeVar
 
 from rke2_acceptance.cluster.queries.findings import check_all, format_findings, require_no_findings
-from rke2_acceptance.cluster.queries.polling import Deadline, poll_until
+from rke2_acceptance.cluster.queries.polling import Deadline, poll_until, remember_last_poll
 from rke2_acceptance.cluster.queries.results import require_success
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.drills.clocks import ClockExcludingPauses
@@ -350,9 +350,11 @@ class ReadOnlyContext:
                 f"{self.gate}: waiting until {condition}: {elapsed:.0f} s of {limit:.0f} s"
             )
 
+        poll = remember_last_poll(check, tuple)
+
         def observe() -> str:
             self.clear_cache()
-            return format_findings(check())
+            return format_findings(poll())
 
         recovery = self._recovery_deadline
         if recovery is not None:

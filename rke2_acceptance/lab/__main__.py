@@ -138,7 +138,7 @@ async def _apply_control_message(lab: Lab, message: dict[str, Any]) -> None:
         lab.apply_scenario(load_scenario(find_scenario(message["scenario"])))
     elif "apply" in message:
         # Health checks need a complete cluster. That phase is not saved, so a rehearsal in the same
-        # reports directory continues where it was.
+        # reports directory can continue.
         phase = str(message["apply"])
         checks = phase == "checks"
         # The lab has nothing to apply for a phase that a user has declared.

@@ -61,7 +61,9 @@ _FIXED_PERIODS: _Table = (
 )
 _INTERVALS: _Table = (
     (0.1, ("vip_poll", "authorization_countdown", "hubble_growth_poll", "roll_poll")),
-    (0.2, ("reconnect_backoff", "sampler_interval", "worker_registered_poll", "nodes_ready_poll")),
+    (0.2, ("reconnect_backoff", "worker_registered_poll", "nodes_ready_poll")),
+    # A drill does not start if a sample is a whole interval late, as it can be on a busy machine.
+    (0.4, ("sampler_interval",)),
 )
 
 

@@ -159,6 +159,9 @@ class Lab:
         if phase.position > applied.position:
             if persist:
                 self._write_state_file("applied", phase.value)
+            elif applied is Phase.ZERO:
+                # The log now knows the cluster's CA. Without it, the cluster would look wiped.
+                self._write_state_file("applied", Phase.B.value)
             applied = phase
         if {applied, self.world.phase} == {Phase.C, Phase.F6}:
             # F6 installs nothing, so it keeps the state of phase C, including locks and stopped

@@ -13,7 +13,7 @@ import msgspec
 from rke2_acceptance.cluster.inventory.cluster import Role
 from rke2_acceptance.cluster.inventory.health_checks import find_check
 from rke2_acceptance.cluster.queries.context import Context
-from rke2_acceptance.cluster.queries.findings import Fix, Level, as_fix, split_into_findings
+from rke2_acceptance.cluster.queries.findings import Fix, Level, split_into_findings
 from rke2_acceptance.cluster.queries.prefetch import RefreshingClient
 from rke2_acceptance.cluster.queries.results import Unknown
 from rke2_acceptance.cluster.queries.subjects import Kind, Subject
@@ -128,20 +128,19 @@ class Examiner:
 
     def _serialize(self, attempt: GateAttempt, explanations: Sequence[Explanation]) -> Any:
         """Return the explanations as the log stores them, with the repairs that may be offered."""
-        from rke2_acceptance.operations.diagnosis.advice import refer_to_role
-        from rke2_acceptance.session.gate_advice import is_bringing_up
+        from rke2_acceptance.operations.diagnosis.server_rules import ServerNotice
+        from rke2_acceptance.session.gate_advice import prepare_examined_repair
 
-        is_bring_up = is_bringing_up(self.run, attempt)
         # An open restore has already replaced the repairs with its own advice.
         has_open_undo = self.has_open_undo() and not self._has_open_restore()
         rows = []
         for row in explanations:
-            nodes = [row.node, *row.hosts[:1]]
-            steps = tuple(map(as_fix, row.fix))
-            fix = refer_to_role(steps, self.run.cluster, nodes, is_bring_up=is_bring_up)
-            if fix and has_open_undo:
-                fix = (_NO_REPAIR,)
+            fix: tuple[Fix, ...] = (_NO_REPAIR,) if row.fix else ()
+            if not has_open_undo:
+                fix = prepare_examined_repair(self.run, attempt, row)
             rows.append(msgspec.structs.replace(row, fix=fix))
+        # A card shows the repairs in this order, and a warning about a start must come first.
+        rows.sort(key=lambda row: not (row.fix and isinstance(row.fix[0], ServerNotice)))
         return serialize_explanations(rows)
 
     def explain_wait(self) -> None:
@@ -191,6 +190,7 @@ class Examiner:
             for cause in attempt.facts.get(CAUSES, ()):
                 if cause.get("hint_label") == "fix" and self.has_open_undo():
                     cause["look"] = _NO_REPAIR
+                    cause["effects"] = [[]]
         if findings:
             is_inconclusive = isinstance(error, InconclusiveError)
             further = self._explain_gate(attempt, findings, is_inconclusive=is_inconclusive)

@@ -7,14 +7,19 @@ from typing import TYPE_CHECKING
 
 from rke2_acceptance.cluster.inventory.health_checks import find_check
 from rke2_acceptance.cluster.queries.context import Context
+from rke2_acceptance.cluster.queries.findings import Fix, as_fix
+from rke2_acceptance.common.findings.repairs import NODE_STOPS
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.components.nodes.path_lookup import PathLookupClient
-from rke2_acceptance.operations.diagnosis.advice import prepare_advice
+from rke2_acceptance.operations.diagnosis.advice import prepare_advice, refer_to_role
+from rke2_acceptance.operations.diagnosis.occasion import Occasion
+from rke2_acceptance.operations.diagnosis.repair_filter import filter_examined_repair
 from rke2_acceptance.procedures.model.run_kinds import find_run_kind
 from rke2_acceptance.records.applylog.health.results import RESULTS
 from rke2_acceptance.session.restore.ended import find_open_restore
 
 if TYPE_CHECKING:
+    from rke2_acceptance.records.applylog.explanations import Explanation
     from rke2_acceptance.session.outcomes import GateAttempt
     from rke2_acceptance.session.run_state import RunState
 
@@ -32,26 +37,58 @@ def filter_gate_advice(run: RunState, attempt: GateAttempt, error: Exception) ->
     is_early = gate.phase in run.graph.steps and not run.graph.rules.has_api_access(gate.phase)
     has_failed = not isinstance(error, InconclusiveError)
     may_send = has_failed and not is_early
-    has_peers = is_early and run.graph.rules.is_node_due(
-        gate.phase, is_first=False, is_worker=False
-    )
-    client = PathLookupClient(run.cluster, run.client)
+    occasion = find_occasion(run, attempt)
     has_open_restore = bool(find_open_restore(run) if may_send else run.ledger.read().open_restore)
-    ctx = Context(run.cluster, client, "", datetime.now(UTC), {}, has_open_restore=has_open_restore)
+    ctx = _create_context(run, has_open_restore=has_open_restore)
     findings = attempt.get_findings(error)
     advised = prepare_advice(
         findings,
         ctx,
         may_send=may_send,
-        may_query_etcd=has_failed and has_peers,
-        is_bring_up=is_bringing_up(run, attempt),
+        may_query_etcd=has_failed and is_early and not occasion.is_founding,
+        may_query_servers=has_failed,
+        occasion=occasion,
     )
     if advised != findings:
         attempt.set_findings(error, advised)
 
 
-def is_bringing_up(run: RunState, attempt: GateAttempt) -> bool:
-    """Return whether the gate belongs to a phase, and no restore is open."""
+def prepare_examined_repair(
+    run: RunState, attempt: GateAttempt, explanation: Explanation
+) -> tuple[Fix, ...]:
+    """Return an examination's repair with the role, and without what would harm a server."""
+    is_about_host = not explanation.chain and bool(explanation.logged or explanation.examined)
+    is_about_rke2 = is_about_host or bool(explanation.server)
+    if not (explanation.fix or is_about_rke2):
+        return ()
+    occasion = find_occasion(run, attempt)
+    names = [explanation.node, *explanation.hosts[:1]]
+    steps = tuple(map(as_fix, explanation.fix))
+    may_restart = any(step.effects & NODE_STOPS for step in steps)
+    steps = refer_to_role(steps, run.cluster, names, is_bring_up=occasion.is_bring_up)
+    ctx = _create_context(run, has_open_restore=bool(run.ledger.read().open_restore))
+    return filter_examined_repair(
+        steps, names, ctx, occasion, is_about_rke2=is_about_rke2, may_restart=may_restart
+    )
+
+
+def _create_context(run: RunState, *, has_open_restore: bool) -> Context:
+    """Return a context whose commands use each node's own paths."""
+    client = PathLookupClient(run.cluster, run.client)
+    now = datetime.now(UTC)
+    return Context(run.cluster, client, "", now, {}, has_open_restore=has_open_restore)
+
+
+def find_occasion(run: RunState, attempt: GateAttempt) -> Occasion:
+    """Return whether the gate belongs to a bring-up, and which roll is open."""
     gate = attempt.gate
+    log = run.ledger.read()
     is_phase = not find_check(gate.id) and gate.phase in run.graph.steps
-    return is_phase and not run.ledger.read().open_restore
+    has_peers = not is_phase or run.graph.rules.is_node_due(
+        gate.phase, is_first=False, is_worker=False
+    )
+    return Occasion(
+        is_bring_up=is_phase and not log.open_restore,
+        is_founding=not has_peers,
+        roll=log.rolls.find_open(),
+    )

@@ -25,7 +25,7 @@ from rke2_acceptance.operations.diagnosis.examination.gate_causes import (
 )
 from rke2_acceptance.records.applylog.explanations import CAUSES, Explanation
 from rke2_acceptance.session.cause_matching import list_subjects, match_causes
-from rke2_acceptance.session.gate_advice import is_bringing_up
+from rke2_acceptance.session.gate_advice import find_occasion
 from rke2_acceptance.session.records import serialize_finding
 
 if TYPE_CHECKING:
@@ -41,7 +41,7 @@ if TYPE_CHECKING:
 _MAX_AGE_SECONDS: Final = 15.0
 """Gates that fail at once share one measurement. After a gate has waited, it is taken again."""
 _HOST_CAUSES: Final = frozenset(
-    {Cause.RKE2_DOWN, Cause.ETCD_DOWN, Cause.API_DOWN, Cause.UNREGISTERED}
+    {Cause.RKE2_DOWN, Cause.ETCD_DOWN, Cause.API_DOWN, Cause.UNREGISTERED, Cause.KUBELET_SILENT}
 )
 
 
@@ -163,10 +163,15 @@ class CauseFinder:
         ctx = self._create_context(self.run.client)
         entries = []
         explanations = []
-        is_bring_up = is_bringing_up(self.run, attempt)
+        occasion = find_occasion(self.run, attempt)
         # The servers have been contacted to measure these causes.
         advised = prepare_advice(
-            used, ctx, may_send=may_send, may_query_etcd=True, is_bring_up=is_bring_up
+            used,
+            ctx,
+            may_send=may_send,
+            may_query_etcd=True,
+            may_query_servers=True,
+            occasion=occasion,
         )
         for cause in advised:
             rows = self._explanations.get(cause.id, [])
@@ -177,12 +182,20 @@ class CauseFinder:
                 commands = tuple(adapt_advice(cluster, step) for step in cause.diagnose)
                 rows = [*rows, Explanation(cause.where, diagnose=commands, findings=(cause.id,))]
             stored = cause.copy_with(diagnose=()) if cause.fix else cause
-            stored = stored.copy_with(cause=" ".join(parts))
+            details = (*cause.details, *self._quote_agent(cause, causes))
+            stored = stored.copy_with(cause=" ".join(parts), details=details)
             entries.append(serialize_finding(stored, cluster, has_links=True))
             explanations += rows
         if entries:
             attempt.facts[CAUSES] = entries
         return explanations
+
+    def _quote_agent(self, cause: Finding, causes: Causes) -> list[str]:
+        """Return the error of the Cilium agent beside a broken kube-proxy. It may be unrelated."""
+        agent = causes.find([Cause.CILIUM_AGENT.on(cause.where)])
+        if cause.code != Cause.KUBE_PROXY or agent is None:
+            return []
+        return [line for row in self.examine_objects([agent]) for line in row.logged][:1]
 
     def _examine(self, roots: Sequence[Finding], causes: Causes) -> None:
         """Search the logs of the hosts and the pods that have these faults."""

@@ -37,6 +37,10 @@ from rke2_acceptance.records.applylog.record import (
 )
 from rke2_acceptance.records.applylog.redaction.redact import REDACTOR, redact
 from rke2_acceptance.records.applylog.state.drills import UNDO_SUFFIX, UNDO_TITLE
+from rke2_acceptance.records.applylog.step_effects import (
+    serialize_hint_effects,
+    serialize_warnings,
+)
 from rke2_acceptance.records.report.left_out import explain_unmeasured
 from rke2_acceptance.session.fault_identities import list_outranked, serialize_faults
 from rke2_acceptance.session.outcomes import GateAttempt, decide_verdict, format_failure_reason
@@ -59,7 +63,7 @@ def _build_gate_record(
     """Return the gate's record with its evidence. Long output is written to files in `folder`."""
     verdict, summary = decide_verdict(attempt)
     results = keep_first_and_last_results(attempt.results)
-    facts = attempt.facts
+    facts = serialize_warnings(attempt.facts)
     if "observed" in facts and not (verdict.satisfies_dependents or attempt.gate.is_user_code):
         # A built-in gate's sentence describes a pass, and may be recorded before its last check.
         facts = {name: value for name, value in facts.items() if name != "observed"}
@@ -186,6 +190,7 @@ def serialize_finding(
         look=adapt_advice(cluster, finding.hint) if cluster else finding.hint,
         hint_label=get_hint_label(finding.hint) if finding.hint else "",
         diagnose_lines=getattr(finding.hint, "diagnose_lines", 0),
+        effects=serialize_hint_effects(finding),
         cause=finding.cause,
         code=str(finding.code),
         rows=list(finding.details[:MAX_LOGGED_ITEMS]),

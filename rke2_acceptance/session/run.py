@@ -31,7 +31,7 @@ from rke2_acceptance.records.applylog.record import (
 from rke2_acceptance.records.applylog.state import history
 from rke2_acceptance.records.applylog.state.attestation_requests import REQUEST_FACT, get_request
 from rke2_acceptance.records.applylog.state.drills import find_running_drills
-from rke2_acceptance.records.report.drill_advice import list_due_undos
+from rke2_acceptance.records.standing.drill_advice import list_due_undos
 from rke2_acceptance.session.batch import prefetch_phase
 from rke2_acceptance.session.examining import Examiner
 from rke2_acceptance.session.gate_reads import prepare_fixtures

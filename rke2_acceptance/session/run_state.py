@@ -48,6 +48,7 @@ class RunState:
     verdicts: dict[str, Verdict] = field(default_factory=dict)
     records: list[GateRecord] = field(default_factory=list)
     statements: dict[str, Attestation] = field(default_factory=dict)
+    withdrawals: dict[str, Attestation] = field(default_factory=dict)
     adoption: dict[str, AdoptedGate] = field(default_factory=dict)
     used_statements: set[str] = field(default_factory=set)
     notes: list[str] = field(default_factory=list)

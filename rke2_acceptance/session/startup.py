@@ -36,7 +36,7 @@ from rke2_acceptance.session.arguments.parsing import parse_gate_ids
 from rke2_acceptance.session.changes.drills import DrillManager, parse_window_seconds
 from rke2_acceptance.session.leftovers import other_runs
 from rke2_acceptance.session.marks import get_gate_key, get_gate_or_check, get_node
-from rke2_acceptance.session.order import adopting, attesting, selection
+from rke2_acceptance.session.order import adopting, attesting, selection, withdrawals
 from rke2_acceptance.session.run import Run
 from rke2_acceptance.session.state import CLUSTER, DECLARATIONS, LEFT_OUT_GATES
 
@@ -64,6 +64,12 @@ def start_run(
     drills = (gate.id for gate, _, _ in selected if gate.needs_authorization)
     scope = frozenset(parse_gate_ids(option.scope, "--scope") or drills)
     texts = attesting.parse_attest_options(option.attest)
+    reasons = {
+        gate_id: withdrawals.parse_reason(gate_id, text)
+        for gate_id, text in texts.items()
+        if withdrawals.is_withdrawal(text)
+    }
+    texts = {gate_id: text for gate_id, text in texts.items() if gate_id not in reasons}
     try:
         run = Run(cluster, target.open_ledger(config), selected, get_operator_name(option.operator))
         run.adoption = config.stash.get(adopting.ADOPTION, {})
@@ -72,6 +78,9 @@ def start_run(
             texts, scope if option.authorize else (), run.ledger.read()
         )
         attesting.require_requests_answered(texts, run.selected_ids, run.ledger.read())
+        for gate_id in reasons:
+            keys = (key for gate, _, key in selected if gate.id == gate_id)
+            withdrawals.require_attested(gate_id, keys, run.ledger.read())
         changes: dict[str, str] = {}
         if DECLARATIONS in config.stash:
             changes = _add_declarations(run, config.stash[DECLARATIONS], fields)
@@ -93,6 +102,10 @@ def start_run(
     run.statements = {
         gate: attesting.create_statement(gate, text, run.operator) for gate, text in texts.items()
     }
+    run.withdrawals = {
+        gate: attesting.create_statement(gate, text, run.operator) for gate, text in reasons.items()
+    }
+    run.notes += withdrawals.describe_ambiguous_statements(texts)
     run.recorder.is_unchanged = bool(option.rke2_scheduled)
     if option.adopt:
         run.notes += adopting.describe_remaining_drills(run)

@@ -5,12 +5,12 @@ import re
 from rke2_acceptance.common.findings.verdicts import Verdict
 from rke2_acceptance.procedures import gates
 from rke2_acceptance.records.applylog.chain import read_log_lines
+from rke2_acceptance.records.applylog.findings import get_record_findings
 from rke2_acceptance.records.applylog.state.gate_status import list_gate_statuses
 from rke2_acceptance.records.applylog.state.log_state import LogState
 from rke2_acceptance.records.applylog.state.refusals import list_clearing_gates
-from rke2_acceptance.records.report.advice import was_interrupted
 from rke2_acceptance.records.report.cards import FAILING_VERDICTS
-from rke2_acceptance.records.report.findings import get_record_findings
+from rke2_acceptance.records.standing.advice import was_interrupted
 from selftests.advice.commands import NextStep, commands_in, status
 
 

@@ -12,7 +12,7 @@ from pathlib import Path
 
 from rke2_acceptance.records.applylog.chain import read_log_lines
 from rke2_acceptance.records.applylog.state.log_state import LogState
-from rke2_acceptance.records.report.advice import get_drill_advice
+from rke2_acceptance.records.standing.advice import get_drill_advice
 from selftests.advice import checking
 from selftests.advice.commands import Command, NextStep, commands_in, status
 from selftests.session.suite import suite

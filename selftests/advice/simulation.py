@@ -48,6 +48,7 @@ from selftests.records.applylog.log_builder import IDENTITY
 
 START = datetime(2026, 1, 1, tzinfo=UTC)
 ALL_WORKERS = 3
+OUTAGE_DRILLS = {"C.6", "F6-2", "F6-2R"}
 UNREACHABLE = Finding("the bastion is unreachable", code=FindingCode.SSH_UNREACHABLE)
 
 
@@ -104,6 +105,11 @@ class World:
     Attributes:
         identity: None while the servers are wiped.
         proven_drills: The drills that have passed, and that nothing has called into doubt since.
+        last_adoption: The arguments of the last command that had `--adopt`.
+        adopted_outages: The outage drills that have been adopted since the last restore.
+        has_outage_since_restore: Whether C.6 has passed since the last restore.
+        restore: The gated restore that is open, as its steps log it.
+        has_restored_snapshot: Whether a gated restore has brought a snapshot of this cluster back.
         members: For each server that was replaced or restored, the suffix of its etcd member.
         created: For each server that was replaced, when its Node was created.
     """
@@ -118,6 +124,11 @@ class World:
     lock_holder: str = ""
     has_failed_restore_test: bool = False
     proven_drills: set = field(default_factory=set)
+    last_adoption: str = ""
+    adopted_outages: set = field(default_factory=set)
+    has_outage_since_restore: bool = False
+    restore: dict | None = None
+    has_restored_snapshot: bool = False
     members: dict = field(default_factory=dict)
     created: dict = field(default_factory=dict)
     ledger: MemoryLedger = field(default_factory=MemoryLedger)
@@ -133,6 +144,16 @@ class World:
     def rename_members(self, servers):
         for server in servers:
             self.members[server.name] = self.members.get(server.name, 0) + 1
+
+    def reset_etcd(self):
+        self.rename_members(self.cluster.control_planes)
+        self.adopted_outages.clear()
+        self.has_outage_since_restore = False
+
+    def restore_etcd(self):
+        """Reset etcd outside the runbook's restore test, which puts every drill in doubt."""
+        self.reset_etcd()
+        self.proven_drills.clear()
 
     def get_node_summary(self):
         nodes = self.cluster.nodes if self.has_workers else self.cluster.control_planes
@@ -213,6 +234,7 @@ def disconnect_hosts(monkeypatch):
         "order.adopting.Identity": lambda _, world: world,
         "order.adopting.warn_about_requirements": ignore,
         "order.adopting._has_root_application": ignore,
+        "order.admission.find_open_restore": lambda run: run.ledger.read().open_restore,
         "order.admission.explain_unplannable": ignore,
         "order.admission._repeat_gate": lambda gate, item, *_: item.session.repeat(gate, item),
         "order.dependencies.mark_gate": ignore,
@@ -356,6 +378,7 @@ class Session:
         cluster = self.world.cluster
         selected = {gate.id for gate in self.command.gates}
         if config.option.adopt:
+            self.world.last_adoption = str(self)
             adopting.select_adopted_gates(config)
             selected = set(config.option.gate)
         if config.option.with_prerequisites:
@@ -391,8 +414,9 @@ class Session:
             attempt.record_error("call", error)
             attempt.acceptance = accepted_gates.find_lasting_acceptance(run, attempt)
         record = run.finish_gate(attempt)
-        if record.adopted and record.gate in {"C.6", "F6-2", "F6-2R"}:
-            # Only a later C.6 proves the outages that were adopted.
+        if record.adopted and record.gate in OUTAGE_DRILLS - self.world.adopted_outages:
+            # Only a later C.6 proves an outage that was adopted. Correcting that changes nothing.
+            self.world.adopted_outages.add(record.gate)
             self.world.proven_drills.discard("C.6")
         results = DependencyManager.getManager(item, "session").results
         results[key] = dependencies._build_result(passed=attempt.call_completed)
@@ -414,6 +438,8 @@ class Session:
             raise RunInterruptedError("interrupted by SIGINT")
         elif outcome == "is inconclusive" or (world.is_frozen and gate.about_cluster):
             raise InconclusiveError("a host does not answer")
+        elif gate.deferrable and not (outcome or world.identity):
+            raise NotRunError(Verdict.DEFERRED, "there is no cluster yet")
         elif outcome or (gate.about_cluster and not world.identity):
             raise CheckFailedError("a fault was found")
         elif gate.attested and not gate.needs_authorization:
@@ -427,6 +453,7 @@ class Session:
         assert not world.is_frozen, f"{gate.id} was admitted during a FREEZE"
         assert world.is_reachable, f"{gate.id} was admitted on an unreachable cluster"
         assert world.identity, f"{gate.id} was admitted on a wiped cluster"
+        assert not world.restore, f"{gate.id} was admitted during a restore"
         assert not world.has_latch, f"{gate.id} was admitted despite the latch"
         assert self.config.option.authorize, f"{gate.id} was admitted without authorization"
         if gate.phase is Phase.F6:
@@ -448,6 +475,9 @@ class Session:
             raise DrillRefusedError("the node would not return")
         if outcome in {"is cancelled", "is refused"} and gate.phase is Phase.F6:
             world.proven_drills.discard(gate.id)
+        if outcome == "is refused" and gate.id == "G.9":
+            # No read-only gate checks what has kept this drill from starting.
+            world.proven_drills.discard(gate.id)
         if outcome == "is cancelled":
             raise RunInterruptedError("interrupted by SIGINT before the fault")
         if outcome == "is refused":
@@ -463,7 +493,7 @@ class Session:
         world.proven_drills.discard(gate.id)
         if gate.id == "F6-3":
             log_step(milestones.RESET, state="sending", stales=True)
-            world.rename_members(world.cluster.control_planes)
+            world.reset_etcd()
             world.proven_drills.discard("F6-2R")
             world.is_frozen = bool(outcome)
         else:
@@ -482,3 +512,4 @@ class Session:
             raise CheckFailedError("the API was unavailable")
         self.run.record_fact("etcd member stopped", gate.id == "C.6")
         world.proven_drills.add(gate.id)
+        world.has_outage_since_restore |= gate.id == "C.6"

@@ -14,19 +14,20 @@ from functools import cache
 
 import pytest
 
+from rke2_acceptance.common.findings.verdicts import Verdict
 from rke2_acceptance.procedures.gates import GATES, Phase, get_gate
-from rke2_acceptance.records.applylog.record import LineKind
-from rke2_acceptance.records.applylog.restore import OPEN_RESTORE, RESTORE_ID
 from rke2_acceptance.records.applylog.state import checkpoint
 from rke2_acceptance.records.applylog.state.done_progress import (
     CriterionState,
     compute_done_progress,
 )
-from rke2_acceptance.records.applylog.state.gate_status import list_gate_statuses
+from rke2_acceptance.records.applylog.state.gate_status import StatusEvaluator, list_gate_statuses
 from rke2_acceptance.records.applylog.state.log_state import LogState
-from rke2_acceptance.records.report import advice, console, run_summary
+from rke2_acceptance.records.report import console, run_summary
 from rke2_acceptance.records.report.pages.render import RunHistory, render_log_page
-from rke2_acceptance.records.report.standing import compute_standing
+from rke2_acceptance.records.standing import advice
+from rke2_acceptance.records.standing.decision import compute_standing
+from selftests.advice import restores
 from selftests.advice.commands import Command, commands_in
 from selftests.advice.simulation import ALL_WORKERS, Session, World
 
@@ -62,11 +63,13 @@ class StateMachine:
     def log(self):
         return self.world.ledger.log
 
-    def get_advice(self):
-        # The whole standing takes longer, and otherwise has the same step.
-        if self.log.current.unidentified_line:
-            return compute_standing(self.log).next_step
-        return advice.get_advice(list_gate_statuses(self.log), self.log)
+    def read_status(self):
+        return "\n".join(console.format_status_lines(self.log, self.world.ledger.now))
+
+    def read_next_step(self):
+        """Return what `status` prints after `next:`, or None if it has no such line."""
+        last_line = self.read_status().rpartition("\n")[2]
+        return last_line.removeprefix("next: ") if last_line.startswith("next: ") else None
 
     def run(self, arguments, outcomes=None):
         """Run a command of the operator's own choice, which the suite may refuse."""
@@ -86,9 +89,13 @@ class StateMachine:
         self.run(f"{selection} --authorize=Grace", {gate_id: outcome})
 
     def follow_advice(self):
-        step = self.get_advice()
-        for command in commands_in(step.step) if step else ():
+        """Take the step that `status` prints, and return whether there was one."""
+        step = self.read_next_step() or ""
+        if " restore status" in step and self.world.restore:
+            self._finish_restore()
+        for command in commands_in(step):
             Session(self.world, command).execute()
+        return bool(step)
 
     def accept(self):
         for record in advice.list_open_problems(list_gate_statuses(self.log), self.log)[-1:]:
@@ -96,6 +103,32 @@ class StateMachine:
 
     def adopt(self, arguments):
         self.run(arguments)
+
+    def correct_adoption(self):
+        """Repeat the last adoption with another reference."""
+        if arguments := self.world.last_adoption:
+            self.run(arguments.replace("operations log", "change record"))
+
+    def withdraw(self, choice, is_reachable=True):
+        """Withdraw the attestation of a gate, given by its id or its index among the attested."""
+        before = list_gate_statuses(self.log)
+        attested = [
+            status.gate.id
+            for status in before
+            if status.record and status.record.verdict is Verdict.ATTESTED
+        ] or ["0.3"]
+        gate_id = choice if isinstance(choice, str) else attested[choice % len(attested)]
+        cluster_state = self._get_logged_cluster_state()
+        self.world.is_reachable = is_reachable
+        run = self.run(f"--gate={gate_id} '--attest={gate_id}=not done: a mistake' --operator=Ada")
+        self.world.is_reachable = True
+        # Like any run, this one may be the first to notice a restore or new workers.
+        if self._get_logged_cluster_state() == cluster_state:
+            _assert_only_attestation_is_lost(before, self.log, gate_id, was_run=run is not None)
+
+    def _get_logged_cluster_state(self):
+        current = self.log.current
+        return current.identity, current.manual_restore_line, current.has_workers
 
     def add_worker(self):
         self.world.worker_count = min(self.world.worker_count + 1, ALL_WORKERS)
@@ -113,16 +146,23 @@ class StateMachine:
             self.check("C.2")
 
     def restore_by_hand(self):
-        self.world.rename_members(self.world.cluster.control_planes)
-        self.world.proven_drills.clear()
+        self.world.restore_etcd()
         self.check("C.2")
 
-    def restore_with_gates(self):
-        ledger = self.world.ledger
-        ledger.begin_run()
-        for fields in ({OPEN_RESTORE: ledger.run}, {RESTORE_ID: ledger.run}, {OPEN_RESTORE: ""}):
-            ledger.append(LineKind.STEP, step="restore", **fields)
-        self.restore_by_hand()
+    def restore_with_gates(self, outcome="is finished"):
+        """Begin a restore unless one is open, and bring it to this outcome."""
+        if not self.world.restore:
+            restores.begin_restore(self.world, keeps_data=outcome == "keeps the data")
+        if outcome == "is abandoned":
+            rows = self._list_met_rows()
+            restores.abandon_restore(self.world)
+            assert self._list_met_rows() == rows, "an abandoned restore has changed a row"
+        elif outcome != "stays open":
+            self._finish_restore(is_elsewhere=outcome == "is finished elsewhere")
+
+    def _finish_restore(self, *, is_elsewhere=False):
+        restores.finish_restore(self.world, is_elsewhere=is_elsewhere)
+        self.check("C.2")
 
     def lose_connection(self, arguments):
         """Run a command while the bastion is down, which must cost no row and complete nothing."""
@@ -137,15 +177,19 @@ class StateMachine:
     def wipe(self, *, is_restored):
         """Remove every server's data. Then restore a snapshot, or build another cluster."""
         world = self.world
-        if world.is_frozen:
+        if world.is_frozen or world.restore:
             return
         identity, world.identity = world.identity, None
         self.check("C.2")
         self.drill("C.6")
         self.lose_connection("--gate=C.2")
         assert not self._list_met_rows(), "a wiped cluster meets a row"
+        status = self.read_status()
+        assert "--adopt" not in status, "a wiped cluster is to be adopted"
+        assert "has workers" not in status, "a wiped cluster has workers"
         world.identity = identity if is_restored else f"{len(world.ledger.lines):064x}"
         world.has_workers &= is_restored
+        world.has_restored_snapshot &= is_restored
         self.restore_by_hand()
         assert is_restored or not self._list_met_rows(), "another cluster has inherited a row"
 
@@ -176,25 +220,40 @@ class StateMachine:
         self.world.ledger.log = checkpoint._DataUnpickler(file).load()
         self.log.excerpt.max_recent_lines = 20
 
+    def assert_proof_is_recent(self):
+        """Assert that an adoption of F6-2R since the last restore needs an outage since then."""
+        log = self.log
+        if self.world.has_outage_since_restore or self.world.is_frozen:
+            return
+        record = log.current.records.get("F6-2R")
+        if record and record.adopted and "F6-2R" in self.world.adopted_outages:
+            status = StatusEvaluator(log, log.build_graph(), for_reports=True).get_status("F6-2R")
+            assert not status.later_proof, "C.6 from before a restore proves F6-2R"
+
     def assert_advice_leads_to_the_end(self):
-        """Run the printed commands on a healthy cluster, until there is none."""
+        """Run the commands that `status` prints on a healthy cluster, until there is none."""
+        if self.world.restore:
+            assert " restore status" in self.read_next_step(), (
+                "an open restore is not the next step"
+            )
+            self._finish_restore()
         if self.world.is_frozen:
-            assert "the lead" in self.get_advice().step, "a FREEZE does not lead to the lead"
-            status, _ = format_views(self.log, self.world.ledger.now)
-            assert "--authorize" not in status, "a drill is advised during a FREEZE"
+            assert "the lead" in self.read_next_step(), "a FREEZE does not lead to the lead"
+            assert "--authorize" not in self.read_status(), "a drill is advised during a FREEZE"
             self.end_freeze()
         for _ in range(MAX_ADVISED_COMMANDS):
-            step = self.get_advice()
+            step = self.read_next_step()
             if step is None:
                 self._assert_open_gates_are_explained()
+                self._assert_restore_row_is_right()
                 return
-            commands = commands_in(step.step)
+            commands = commands_in(step)
             if not commands:
-                is_for_lead = "the lead" in step.step and self.world.has_failed_restore_test
-                assert is_for_lead, f"there is no command in: {step.step}"
+                is_for_lead = "the lead" in step and self.world.has_failed_restore_test
+                assert is_for_lead, f"there is no command in: {step}"
                 return
             self._assert_command_succeeds(commands[0])
-        raise AssertionError(f"the advice never ends: {step.step}")
+        raise AssertionError(f"the advice never ends: {step}")
 
     def _assert_command_succeeds(self, command):
         session = Session(self.world, command)
@@ -219,6 +278,19 @@ class StateMachine:
         unexplained += (record.key for record in advice.list_open_problems(statuses, self.log))
         assert not unexplained, f"nothing is advised, but gates are open: {unexplained[:5]}"
 
+    def _assert_restore_row_is_right(self):
+        """Assert that a real restore meets its rows, and that nothing else is passed off as one."""
+        progress = compute_done_progress(self.log)
+        row = next(item for item in progress.items if item.criterion.is_met_by_restore)
+        if row.state is CriterionState.LEFT_OUT:
+            return
+        assert row.is_met_by_restore <= self.world.has_restored_snapshot, "no snapshot was restored"
+        if self.world.has_restored_snapshot:
+            open_ids = {proof.gate for proof in progress.unsatisfied if not proof.record.acceptance}
+            assert open_ids.isdisjoint({"F6-3", "F6-1R"}), "a restored snapshot does not count"
+        elif self.log.historical.records["F6-3"].verdict is Verdict.DEFERRED:
+            assert "backup verify" in self.read_status(), "the unmet row is not explained"
+
     def assert_views_agree(self):
         """Compare the console, `status`, `log dod` and the page, with and without a checkpoint."""
         run = self.run("--gate=C.2")
@@ -238,10 +310,9 @@ class StateMachine:
         assert ("nothing remains" in status) <= is_complete, "only `status` says it is complete"
         if problems := advice.list_open_problems(list_gate_statuses(self.log), self.log):
             assert not is_complete, "`log dod` is complete despite an open problem"
-        if step := self.get_advice():
-            assert step.step in status, "`status` has another next step"
+        if step := self.read_next_step():
             # While a problem is open, the page shows that problem's card instead.
-            expected = problems[0].gate.removesuffix(".undo") if problems else step.step
+            expected = problems[0].gate.removesuffix(".undo") if problems else step
             assert expected.replace("`", "") in page.replace("`", ""), "the page has another step"
         card, *_ = run_summary.build_run_cards(
             run.records, self.log, selected_count=len(run.selected), run_id=ledger.run
@@ -249,6 +320,21 @@ class StateMachine:
         if not card.records:
             closing = card.rows.get("next") or card.rows["status"]
             assert closing[-1] in status, "the console has another next step"
+
+
+def _assert_only_attestation_is_lost(before, log, gate_id, *, was_run):
+    """Assert that every drill, measurement and gate of F6 counts as it did before a withdrawal."""
+    after = {status.key: status for status in list_gate_statuses(log)}
+    for old in before:
+        new = after[old.key]
+        is_attested = old.record is not None and old.record.verdict is Verdict.ATTESTED
+        if was_run and is_attested and old.gate.id == gate_id:
+            can_run_again = not old.gate.drill and old.gate.phase is not Phase.F6
+            assert can_run_again, f"{gate_id} was withdrawn, although it may never run again"
+            assert not new.counts_as_done, f"{gate_id} still counts after its withdrawal"
+        elif old.counts_as_done or old.caveat:
+            is_same = (new.counts_as_done, new.caveat) == (old.counts_as_done, old.caveat)
+            assert is_same, f"the withdrawal of {gate_id} has changed {old.key}"
 
 
 def format_views(log, now):
@@ -269,9 +355,8 @@ def _prepare(start):
     machine.check("C.2")
     last_drill = {"before F6": "C.6", "after F6": "F6-2R"}.get(start)
     for _ in range(0 if start in {"new", "running"} else MAX_ADVISED_COMMANDS):
-        if last_drill in world.proven_drills or not machine.get_advice():
+        if last_drill in world.proven_drills or not machine.follow_advice():
             break
-        machine.follow_advice()
     return pickle.dumps(world)
 
 
@@ -280,6 +365,7 @@ def replay(start, steps):
     machine = StateMachine(pickle.loads(_prepare(start)))
     for name, *arguments in steps:
         getattr(machine, name)(*arguments)
+        machine.assert_proof_is_recent()
     return machine
 
 
@@ -318,13 +404,16 @@ def draw_sequence(seed):
         (0.3, lambda: ("join_workers_early",)),
         (2, lambda: ("replace_server", generator.randrange(3))),
         (0.3, lambda: ("restore_by_hand",)),
-        (0.3, lambda: ("restore_with_gates",)),
+        (1, lambda: ("restore_with_gates", choose(restores.RESTORE_OUTCOMES))),
+        (1, lambda: ("correct_adoption",)),
+        (3, lambda: ("withdraw", generator.randrange(100), generator.random() < 0.8)),
+        (0.5, lambda: ("withdraw", choose(gates).id)),
         (0.5, lambda: ("save_checkpoint",)),
         (1, lambda: ("lose_connection", f"--gate={choose(checks)}")),
         (0.5, lambda: ("lose_connection", f"-m {choose(gates).phase.marker} --authorize=Grace")),
         (0.3, lambda: (choose(["wipe_and_restore", "wipe_and_rebuild"]),)),
     ]
-    kinds = [(4, lambda: ("follow_advice",)), *generator.sample(kinds, 12)]
+    kinds = [(4, lambda: ("follow_advice",)), *generator.sample(kinds, 14)]
     weights, functions = zip(*kinds, strict=True)
     return start, [draw() for draw in generator.choices(functions, weights, k=STEPS)]
 

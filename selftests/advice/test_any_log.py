@@ -1,10 +1,13 @@
 """Whatever has happened to a cluster, its log is safe and leads an operator to the end.
 
-Each seed draws a sequence of 30 steps for the state machine, which asserts three things:
+Each seed draws a sequence of 30 steps for the state machine, which asserts these things:
 
-1. After every step, no drill has been admitted that F6, the latch or a FREEZE forbids.
-2. At the end, the printed commands all pass, repeat no drill in vain, and leave nothing open.
-3. At every tenth end, all views agree, with and without the checkpoint.
+1. No drill is admitted that F6, the latch, a FREEZE or an open restore forbids.
+2. A withdrawal changes only its own gate, and no outage from before a restore proves an
+   adoption of F6-2R after it.
+3. At the end, the commands that `status` prints all pass, repeat no drill in vain, and leave
+   nothing open. A gated restore meets its rows only if it has brought a snapshot back.
+4. At every tenth end, all views agree, with and without the checkpoint.
 """
 
 import pytest

@@ -11,9 +11,9 @@ from rke2_acceptance.drills.locks import StopRequestedError
 from rke2_acceptance.procedures.gates import get_gate
 from rke2_acceptance.records.applylog.declarations import DIGEST_FACT
 from rke2_acceptance.records.applylog.record import REFUSED_FACT, LineKind
-from rke2_acceptance.records.applylog.state.gate_status import list_gate_statuses
 from rke2_acceptance.records.report.cards import build_problem_cards
-from rke2_acceptance.records.report.remaining import list_remaining_steps
+from rke2_acceptance.records.standing.decision import compute_standing
+from rke2_acceptance.records.standing.remaining import list_remaining_steps
 from rke2_acceptance.session.order.refused_drills import keeps_earlier_verdict
 from rke2_acceptance.session.outcomes import GateAttempt, NotRunError
 from selftests.advice.simulation import disconnect_hosts
@@ -60,7 +60,7 @@ def test_the_restore_test_waits_until_a_refusal_is_cleared():
 
 def test_a_failed_restore_test_needs_the_lead_once_workers_have_joined():
     machine = replay("before F6", [("drill", "F6-2", "is refused"), ("join_workers_early",)])
-    assert machine.get_advice().step.endswith("but this one has workers; call the lead")
+    assert machine.read_next_step().endswith("but this one has workers; call the lead")
 
 
 @pytest.mark.parametrize(
@@ -76,7 +76,7 @@ def test_an_unfinished_restore_test_needs_the_lead_once_workers_have_joined(
 ):
     machine = replay(start, [("drill", gate_id, outcome), ("end_freeze",), ("join_workers_early",)])
     machine.assert_advice_leads_to_the_end()
-    assert machine.get_advice().step.startswith(f"STOP: {gate_id} was left unfinished")
+    assert machine.read_next_step().startswith(f"STOP: {gate_id} was left unfinished")
 
 
 @pytest.mark.thorough
@@ -125,7 +125,7 @@ def test_a_blocked_gate_advises_no_adoption_that_would_be_blocked(outcome, selec
 
 def list_printed_commands(machine):
     """Return the commands in the numbered list of `status`."""
-    steps = list_remaining_steps(machine.get_advice(), list_gate_statuses(machine.log), machine.log)
+    steps = list_remaining_steps(compute_standing(machine.log), machine.log)
     return [step.step for step in steps]
 
 
@@ -139,13 +139,13 @@ def test_no_drill_is_listed_only_because_the_cluster_was_unreachable(start):
 
 def test_a_lost_connection_does_not_hide_the_lock_of_a_killed_drill():
     steps = [("drill", "C.5", "is killed"), ("check", "C.2"), ("lose_connection", "--gate=C.2")]
-    assert "--release-lock" in replay("before F6", steps).get_advice().step
+    assert "--release-lock" in replay("before F6", steps).read_next_step()
 
 
 def test_the_advice_after_a_cancelled_drill_outlasts_the_recent_lines():
     steps = [("drill", "C.5", "fails"), ("save_checkpoint",), ("drill", "C.5", "is cancelled")]
     machine = replay("before F6", [*steps, *[("run", "-m gate_b")] * 3])
-    assert machine.get_advice().step == "pytest --gate=C.5 --authorize=NAME"
+    assert machine.read_next_step() == "pytest --gate=C.5 --authorize=NAME"
 
 
 def test_the_drills_of_the_restore_test_are_listed_once():
@@ -158,6 +158,33 @@ def test_an_acceptance_lasts_while_the_same_failure_is_found():
     failure = ("check", "E.0", "fails")
     machine = replay("done", [failure, ("accept",), failure])
     assert machine.log.current.records["E.0"].verdict is Verdict.ACCEPTED
+
+
+def test_a_corrected_adoption_needs_no_new_outage():
+    machine = replay("adopted", [("correct_adoption",)])
+    assert machine.log.current.records["F6-2R"].seq > machine.log.current.records["C.6"].seq
+    assert machine.read_next_step() is None
+
+
+@pytest.mark.parametrize(("steps", "is_due"), [([], False), ([("correct_adoption",)], True)])
+def test_only_an_adoption_after_a_restore_by_hand_needs_a_new_outage(steps, is_due):
+    machine = replay("adopted", [("restore_by_hand",), *steps])
+    assert ("pytest --gate=C.6 --authorize=NAME" in list_printed_commands(machine)) is is_due
+
+
+@pytest.mark.parametrize("gate_id", ["0.3", "F0.apply"])
+def test_a_withdrawal_makes_only_its_own_gate_due(gate_id):
+    machine = replay("done", [("withdraw", gate_id)])
+    (command,) = list_printed_commands(machine)
+    assert f"--attest={gate_id}=TEXT" in command
+
+
+@pytest.mark.thorough
+@pytest.mark.parametrize("outcome", ["is finished", "keeps the data"])
+def test_only_a_restored_snapshot_completes_a_cluster_whose_restore_test_was_not_done(outcome):
+    machine = replay("adopted", [("restore_with_gates", outcome)])
+    machine.assert_advice_leads_to_the_end()
+    assert ("nothing remains" in machine.read_status()) is (outcome == "is finished")
 
 
 def is_kept(gate, steps=(), earlier="PASS", *, has_own_change=False, **fields):
@@ -215,6 +242,8 @@ def test_a_refusal_takes_back_only_its_own_start_of_a_users_drill(starts):
     [
         ("done", [("drill", "C.5", "fails")]),
         ("done", [("drill", "W-1", "is killed")]),
+        ("done", [("drill", "G.9", "is refused")]),
+        ("adopted", [("drill", "G.9", "is refused"), ("restore_by_hand",)]),
         ("before F6", [("check", "C.3", "fails"), ("check", "0.7", "is inconclusive")]),
         ("before F6", [("drill", "F6-3", "is killed")]),
         ("done", [("check", "F6-1", "fails")]),
@@ -254,4 +283,4 @@ def test_a_refusal_takes_back_only_its_own_start_of_a_users_drill(starts):
 def test_the_advice_leads_to_the_end(start, steps):
     machine = replay(start, steps)
     machine.assert_advice_leads_to_the_end()
-    assert machine.get_advice() is None
+    assert machine.read_next_step() is None

@@ -9,10 +9,10 @@ from rke2_acceptance.common.findings.verdicts import Verdict
 from rke2_acceptance.procedures.gates import GATES, Phase
 from rke2_acceptance.records.applylog.record import LineKind
 from rke2_acceptance.records.report import layout
-from rke2_acceptance.records.report.advice import add_target_options
 from rke2_acceptance.records.report.cards import build_problem_cards
 from rke2_acceptance.records.report.console import format_status_lines
 from rke2_acceptance.records.report.layout import wrap_text
+from rke2_acceptance.records.standing.commands import add_target_options
 from rke2_acceptance.session.output.reporting import format_explanation
 from rke2_acceptance.session.output.screen import RowBuffer
 from rke2_acceptance.session.records import serialize_findings

@@ -9,7 +9,7 @@ from rke2_acceptance.common.workstation.installation import COMMAND, COMMAND_NAM
 from rke2_acceptance.records.applylog.chain import LOG_FILE
 from rke2_acceptance.records.applylog.ledger import Ledger
 from rke2_acceptance.records.applylog.record import LineKind
-from rke2_acceptance.records.report.advice import make_command_formatter
+from rke2_acceptance.records.standing.commands import make_command_formatter
 from rke2_acceptance.session.arguments.options import ALL_OPTIONS
 
 

@@ -13,8 +13,8 @@ from rke2_acceptance.cluster.queries.findings import Finding
 from rke2_acceptance.common.findings.catalog import find_entry, load_catalog
 from rke2_acceptance.common.workstation.installation import PACKAGE_DIR, SUITE_DIR
 from rke2_acceptance.operations.health.policy import apply_waivers
-from rke2_acceptance.records.report.advice import add_target_options
 from rke2_acceptance.records.report.health.cards import build_health_cards
+from rke2_acceptance.records.standing.commands import add_target_options
 from selftests.operations.health.core.runs import Runs
 
 CODES = [code for check in CHECKS for code in check.codes]

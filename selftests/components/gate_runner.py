@@ -17,6 +17,8 @@ from rke2_acceptance.cluster.transport.host import ClusterHost
 from rke2_acceptance.common.findings.catalog import load_catalog
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.procedures.gates import get_gate
+from rke2_acceptance.records.applylog.state.restores import RestoreHistory
+from rke2_acceptance.records.applylog.state.rolls import RollHistory
 from rke2_acceptance.session.observers import OBSERVERS, get_observer_class
 from selftests.components.world import Reply, World, build_result
 
@@ -50,7 +52,7 @@ class GateOutcome:
         """Assert the verdict, that the text contains all fragments, and the time spent waiting."""
         assert self.verdict == verdict, f"{self.verdict}: {self.text}"
         assert all(fragment in self.text for fragment in fragments), f"{fragments}: {self.text}"
-        assert waited in {None, self.waited}, self.waited
+        assert waited is None or self.waited == waited, self.waited
         return self
 
 
@@ -123,6 +125,7 @@ def run_gate(world, gate, node="", before=frozenset(), standing=None, *, log_lin
             within = max(0.0, within - spent)
         return poll_until(*args, within=within, clock=world.clock, sleep=time.sleep, **limits)
 
+    log = SimpleNamespace(lines=log_lines, rolls=RollHistory(), restores=RestoreHistory())
     fixtures = {
         "cluster": world.cluster,
         "wait": wait,
@@ -133,7 +136,9 @@ def run_gate(world, gate, node="", before=frozenset(), standing=None, *, log_lin
         "run": SimpleNamespace(
             is_after_done=False,
             cluster=world.cluster,
-            ledger=SimpleNamespace(read=lambda: SimpleNamespace(lines=log_lines)),
+            ledger=SimpleNamespace(read=lambda: log),
+            current=SimpleNamespace(facts=facts),
+            record_fact=facts.__setitem__,
         ),
         **{
             fixture_name: get_observer_class(fixture_name)(world.cluster, world)

@@ -74,6 +74,11 @@ def test_every_request_is_declared_or_shown_in_the_plan(gate):
             for request in later
             if not getattr(request, "command", "").startswith(after_failure)
         }
+    if gate == "C.3":
+        # The journal is read after the VIP was watched, so it is not a part of the batch.
+        (journal,) = (request for request in world.sent if "journalctl" in request.command)
+        assert "its journal" in entry.reads
+        later.add(journal)
     if gate == "B.8":
         # What the cluster holds is only listed if it was started with a wrong setting.
         later = {request for request in later if "persistentvolumes" not in request.command}

@@ -24,7 +24,8 @@ LOSES_DATA = re.compile(
     r"|\b[Ww]ipe |member remove|rbd rm|sudo (?:mv|rm) |--cluster-reset|rke2-uninstall"
     r"|helm (?:rollback|uninstall)|\b[Rr]oll (?:\w+ )?back|without (?:its|their) old"
     r"|freshly installed|host afresh|replace the one|[Dd]eleting the volume|a new claim"
-    r"|remove it from the cluster"
+    r"|remove it from the cluster|\brm (?:-\w+ )*(?:-\w*[rR]|--recursive)"
+    r"|\bdelete (?:-\S+ (?:\S+ )?)*(?:pvc?s?|persistentvolume\w*|ns|namespaces?)(?![\w-])"
 )
 WARNINGS = re.compile(r"\b(?:[Dd]o(?:es)? not|[Nn]ever|nothing to) [^.;:]*")
 # These decide their own steps, or only describe what the suite itself does.
@@ -32,6 +33,14 @@ NOT_FILTERED = re.compile(
     r"rke2_acceptance\.(lab|compat|cli|cluster|drills|operations\.restore|session\.restore"
     r"|components\.restore_drill|session\.commands|records\.applylog)\b"
 )
+
+
+def format_string(node):
+    """Return the text of a string literal, or of an f-string with `{}` for its fields."""
+    if isinstance(node, ast.JoinedStr):
+        return "".join(format_string(part) or "{}" for part in node.values)
+    is_string = isinstance(node, ast.Constant) and isinstance(node.value, str)
+    return node.value if is_string else ""
 
 
 def list_strings(tree):
@@ -42,12 +51,9 @@ def list_strings(tree):
             skipped.add(node.value)
         elif isinstance(node, ast.JoinedStr):
             skipped.update(node.values)
-            yield "".join(
-                getattr(part, "value", "") if isinstance(part, ast.Constant) else "{}"
-                for part in node.values
-            )
-        elif isinstance(node, ast.Constant) and isinstance(node.value, str) and node not in skipped:
-            yield node.value
+            yield format_string(node)
+        elif node not in skipped and (text := format_string(node)):
+            yield text
 
 
 def can_lose_data(text):
@@ -98,7 +104,7 @@ CHECK_FIRST = {
     "earlier-data": (1, "Check first that other servers have this data"),
     "node-password": (1, "If that file is lost"),
     "other-cluster": (1, "make sure that the other cluster no longer needs this host"),
-    "components.cilium.connectivity": (2, "if none is running"),
+    "components.cilium.connectivity_start": (1, "if none is running"),
     "components.control_plane.charts": (1, "If the chart is still wanted"),
     "components.etcd.reclaim": (2, "that you no longer need"),
     "components.nodes.start_rules.node_password": (1, "if it is lost"),
@@ -116,6 +122,7 @@ OTHERS = {
     "components.argocd.repository": (3, "The gate has found this Secret wrong or redundant."),
     "components.ceph.csi.settings": (3, "The gate has found the Secret wrong. Ceph has the key."),
     "components.ceph.csi.volumes": (2, "The volume is one that the gate has created."),
+    "components.cilium.connectivity": (1, "The namespaces are those of an earlier test."),
     "components.nodes.fixed_settings": (1, "The gate has measured that the cluster is unused."),
     "components.nodes.killall": (2, "These are warnings."),
     "components.preconditions.proxmox": (1, "This is no repair."),
@@ -129,7 +136,9 @@ OTHERS = {
 
 def test_the_census_is_complete(texts):
     counts = {source: sum(map(can_lose_data, lines)) for source, lines in texts.items()}
-    census = dict.fromkeys(MEASURED_CAUSES, 1) | MEASURED_MODULES
+    # A rejoin deletes the Node, removes the member and moves the database, in a step each.
+    census = {name: 3 if needs is REJOIN else 1 for name, needs in MEASURED_CAUSES.items()}
+    census |= MEASURED_MODULES
     census |= {source: count for source, (count, _) in (CHECK_FIRST | OTHERS).items()}
     assert {source: count for source, count in counts.items() if count} == census, (
         "give a repair that can lose data a precondition, or say what to check first; then list it"
@@ -138,8 +147,8 @@ def test_the_census_is_complete(texts):
 
 @pytest.mark.parametrize("name", MEASURED_CAUSES)
 def test_a_known_cause_declares_its_preconditions(texts, name):
-    (step,) = filter(can_lose_data, texts[name])
-    assert MEASURED_CAUSES[name] <= set(step.requires)
+    for step in filter(can_lose_data, texts[name]):
+        assert MEASURED_CAUSES[name] <= set(step.requires)
 
 
 def test_a_repair_without_a_measurement_says_what_to_check_first(texts):
@@ -157,6 +166,13 @@ def test_a_repair_without_a_measurement_says_what_to_check_first(texts):
         ("on {}: sudo rm -r {}", True),
         ("Run `rke2 server --cluster-reset`.", True),
         ("if it will never return: kubectl delete node {}", True),
+        ("kubectl delete pvc data-0", True),
+        ("kubectl -n shop delete pvc/data-0", True),
+        ("kubectl delete -n shop --wait=false persistentvolumeclaim data-0", True),
+        ("kubectl delete ns {}", True),
+        ("on {}: rm -rf {}", True),
+        ("rm -f -r /var/lib/rancher", True),
+        ("kubectl delete pod {}", False),
         ("Do not remove a member.", False),
         ("Remove the flag.", False),
     ],

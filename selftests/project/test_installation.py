@@ -22,7 +22,7 @@ from selftests.project.tree import ROOT
 from selftests.session.suite import environment, log_lines, verdicts
 
 README = (ROOT / "README.md").read_text("utf-8")
-INSTALLATION_PART, RUNBOOK_PART = README.split("Or work in the clone itself:")
+README_SECTIONS = dict(re.findall(r"(?ms)^## ([^\n]+)\n(.*?)(?=^## |\Z)", README))
 TUTORIAL = (ROOT / "docs" / "tutorial.md").read_text("utf-8")
 PROJECT = tomllib.loads((ROOT / "pyproject.toml").read_text("utf-8"))["project"]
 RELEASE = f"rke2-acceptance {PROJECT['version']}"
@@ -160,7 +160,7 @@ def install_as_in_the_readme(home):
     shell.run("git init")
     shell.run(f"git --work-tree={shlex.quote(str(ROOT))} add --all -- ':!selftests'")
     shell.run("git checkout-index --all")
-    shell.run(read_steps(INSTALLATION_PART)[0].command)
+    shell.run(re.search(r"`(uv tool install [^`]+)`", README_SECTIONS["Try it"])[1])
 
     venv = home / "tools" / "rke2-acceptance"
     (site,) = venv.glob("lib/*/site-packages")
@@ -185,7 +185,12 @@ def check_installed_files(site):
 
 
 def follow_the_readme(shell):
-    for step in [*read_steps(INSTALLATION_PART)[1:], *map(Step, EVERYDAY_COMMANDS)]:
+    own_check = README_SECTIONS["Add a check of your own"]
+    (source,) = re.findall(r"(?s)```python\n(.*?)```", own_check)
+    (shell.directory / "test_servers.py").write_text(source)
+    (first_command,) = re.findall(r"(?m)^\$ (.+)", README_SECTIONS["Try it"])
+    steps = [Step(first_command), *read_steps(README_SECTIONS["Check a running cluster"])]
+    for step in [*steps, *read_steps(own_check), *map(Step, EVERYDAY_COMMANDS)]:
         if "--kubeconfig" in step.command:
             # This names the reader's own file, and --lab cannot stand in for it.
             assert "prod.yaml cannot be read" in shell.run(step.command, status=4)
@@ -265,15 +270,14 @@ def run_custom_checks(shell):
     assert "2 of 2 checks PASS" in shell.run("python -m pytest --lab test_own.py")
 
 
-def test_the_readme_says_how_to_repeat_its_transcript():
-    """test_transcripts.py runs the transcript, and thereby these commands too."""
-    settings = Settings.parse(re.search(r"(?s)<!-- transcript(.*?)-->", RUNBOOK_PART)[1])
-    arguments = re.findall(r"(?m)^\$ pytest (.+)", RUNBOOK_PART)
-    expected = [settings.setup, *(f"pytest {settings.options} {text}" for text in arguments)]
-    commands = [step.command for step in read_steps(RUNBOOK_PART)]
-    # Both of the README's installations provide `rke2-acceptance`, but only one provides `pytest`.
-    shown = [shlex.split(command) for command in commands if "--lab" in command]
-    assert shown == [["rke2-acceptance", *shlex.split(command)[1:]] for command in expected]
+def test_the_readme_begins_with_commands_that_run_as_shown():
+    """test_transcripts.py runs the transcripts, to which nothing may be added out of sight."""
+    for comment in re.findall(r"(?s)<!-- transcript(.*?)-->", README):
+        settings = Settings.parse(comment)
+        assert (settings.setup, settings.options, settings.scenario) == ("", "", "")
+    first_screen = "\n".join(README.splitlines()[:45])
+    assert "$ pytest -m gate_c " in first_screen
+    assert "$ pytest -m destructive --authorize=" in first_screen
 
 
 @pytest.mark.thorough

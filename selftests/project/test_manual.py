@@ -70,7 +70,8 @@ def test_each_health_check_is_in_the_manual():
 
 
 def test_the_manual_quotes_a_real_gate():
-    (source,) = re.findall(r"(?s)```python\n(.*?)```", PAGES["docs/development/direct-gates.md"])
+    section = PAGES["docs/development/writing-a-check.md"].split("## Gates with `host`")[1]
+    source = re.search(r"(?s)```python\n(.*?)```", section)[1]
     assert source.startswith("@gate(")
     assert source in (ROOT / "tests" / "d" / "test_gates.py").read_text("utf-8")
 

@@ -10,10 +10,10 @@ from rke2_acceptance.procedures.gates import Phase
 from rke2_acceptance.records.applylog.record import LineKind
 from rke2_acceptance.records.applylog.restore import RESTORE_ID
 from rke2_acceptance.records.applylog.state.done_progress import compute_done_progress
-from rke2_acceptance.records.applylog.state.gate_status import list_gate_statuses
-from rke2_acceptance.records.report import advice, command
+from rke2_acceptance.records.report import command
 from selftests.passed import pass_all_before
-from selftests.records.applylog.log_builder import LogBuilder
+from selftests.records.applylog.log_builder import OTHER_IDENTITY, LogBuilder
+from selftests.records.next_step import get_next_step
 from selftests.session.suite import WETOPI, verdicts
 from selftests.session.test_what_counts import record_failure, run
 
@@ -41,7 +41,7 @@ def get_outage_row(story):
 def test_a_measured_outage_settles_the_adopted_ones(verdict):
     story = adopt_outages(verdict)
     assert get_outage_row(story).state == "unmet"
-    step = advice.get_next_step(list_gate_statuses(story.log), story.log)
+    step = get_next_step(story.log)
     assert step.endswith("--gate=C.6 --authorize=NAME")
     row = get_outage_row(story.decide("C.6", **MEMBER_STOPPED))
     assert row.state == "met"
@@ -54,7 +54,7 @@ def test_the_drill_of_the_last_phase_is_advised_although_workers_have_joined():
     for line in LogBuilder().accept().lines:
         if line.fields.get("gate") != "G.9":
             story.add(line.kind, **line.fields)
-    step = advice.get_next_step(list_gate_statuses(story.log), story.log)
+    step = get_next_step(story.log)
     assert step.endswith("--authorize=NAME")
 
 
@@ -70,10 +70,53 @@ def test_a_measured_failure_is_never_settled(gate):
     assert "F6-2R" in {proof.key for proof in get_outage_row(story).unsatisfied}
 
 
-def test_an_outage_from_before_the_adoption_settles_nothing():
-    story = adopt_outages().decide("C.6", **MEMBER_STOPPED)
-    story.decide("F6-2R", Verdict.ATTESTED, adopted={"stopped": "unit"})
-    assert get_outage_row(story).state == "unmet"
+def list_unproved(story):
+    """Adopt the outage drills of phase F6, and return those that C.6 does not prove."""
+    for gate in ("F6-2", "F6-2R"):
+        story.decide(gate, Verdict.ATTESTED, adopted={"stopped": "unit"})
+    return {"F6-2", "F6-2R"} & {proof.key for proof in get_outage_row(story).unsatisfied}
+
+
+def test_an_outage_from_before_the_first_adoption_settles_nothing():
+    story = LogBuilder().bind().decide("C.6", **MEMBER_STOPPED)
+    assert list_unproved(story) == {"F6-2", "F6-2R"}
+    assert list_unproved(story) == {"F6-2", "F6-2R"}
+
+
+@pytest.mark.parametrize("verdict", [Verdict.ATTESTED, Verdict.DEFERRED])
+def test_a_repeated_adoption_keeps_the_measured_outage(verdict):
+    assert not list_unproved(adopt_outages(verdict).decide("C.6", **MEMBER_STOPPED))
+
+
+@pytest.mark.parametrize("kind", ["drill", "gated", "manual"])
+def test_an_outage_from_before_a_restore_does_not_prove_a_repeated_adoption(kind):
+    story = adopt_outages().bind(workers=3, members={"rke-cp01": "old"})
+    story.decide("C.6", **MEMBER_STOPPED)
+    if kind == "drill":
+        story.restore()
+    elif kind == "gated":
+        story.add(LineKind.STEP, **{RESTORE_ID: "a-restore"})
+    story.bind(members={"rke-cp01": "new"})
+    assert "F6-2R" in list_unproved(story)
+    assert not list_unproved(story.decide("C.6", **MEMBER_STOPPED))
+
+
+@pytest.mark.parametrize("verdict", [Verdict.ATTESTED, Verdict.DEFERRED])
+def test_a_restore_by_hand_keeps_an_adoption_that_was_already_proved(verdict):
+    story = adopt_outages(verdict).bind(workers=3, members={"rke-cp01": "old"})
+    story.decide("C.6", **MEMBER_STOPPED).bind(members={"rke-cp01": "new"})
+    assert story.log.current.manual_restore_line
+    assert "F6-2R" not in {proof.key for proof in get_outage_row(story).unsatisfied}
+
+
+def test_an_adoption_of_another_cluster_is_not_the_first():
+    story = (
+        adopt_outages()
+        .bind(OTHER_IDENTITY)
+        .decide("C.6", identity=OTHER_IDENTITY, **MEMBER_STOPPED)
+    )
+    story.decide("F6-2R", Verdict.ATTESTED, identity=OTHER_IDENTITY, adopted={"stopped": "unit"})
+    assert "F6-2R" in {proof.key for proof in get_outage_row(story).unsatisfied}
 
 
 @pytest.mark.parametrize("is_gated", [True, False])
@@ -150,3 +193,11 @@ def test_a_lab_is_not_taken_for_one_whose_name_begins_alike(tmp_path, capsys):
     (pass_all_before(tmp_path, Phase.B) / "lab").rename(tmp_path / "lab-wetopi-staging-0a1b2c")
     assert command.main(["status", f"--reports={tmp_path}", f"--lab-inventory={WETOPI}"]) == 2
     assert "no apply log for that lab" in capsys.readouterr().err
+
+
+@pytest.mark.thorough
+def test_an_adoption_that_has_only_measured_gates_says_so(tmp_path):
+    pass_all_before(tmp_path, Phase.F)
+    result = run(tmp_path, "--adopt=w=not done: Ada, there was no time")
+    assert result.status == pytest.ExitCode.NO_TESTS_COLLECTED
+    assert "Nothing was adopted" in result.text

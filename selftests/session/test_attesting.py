@@ -70,10 +70,10 @@ def test_a_gate_that_can_be_measured_cannot_be_attested(monkeypatch):
         "get_gate",
         lambda gate_id: replace(get_gate(gate_id), list_items_to_attest=lambda _: items_to_attest),
     )
-    attesting.require_statements_usable(["0.6"], {"0.6"}, wetopi())
+    attesting.require_statements_usable({"0.6": "seen"}, {"0.6"}, wetopi())
     items_to_attest.clear()
     with pytest.raises(pytest.UsageError, match=r"wetopi\.yaml gives access to all of it"):
-        attesting.require_statements_usable(["0.6"], {"0.6"}, wetopi())
+        attesting.require_statements_usable({"0.6": "seen"}, {"0.6"}, wetopi())
 
 
 def test_a_missing_attestation_shows_the_command_that_gives_one():

@@ -9,13 +9,13 @@ from rke2_acceptance.procedures.gates import build_graph
 from rke2_acceptance.records.applylog.ledger import Ledger
 from rke2_acceptance.records.applylog.record import LineKind
 from rke2_acceptance.records.applylog.state.gate_status import list_gate_statuses
-from rke2_acceptance.records.report import advice
 from rke2_acceptance.session.order.admission import suggest_unblocking_options
 from rke2_acceptance.session.order.prerequisites import describe_unsatisfied
 from rke2_acceptance.session.run import Run
 from selftests.gate_ids import PHASE_C_WITHOUT_DRILLS, REQUIRED_BEFORE_B
 from selftests.passed import RUN, pass_all_before, write
 from selftests.project.tree import ROOT
+from selftests.records.next_step import get_next_step
 from selftests.session.suite import log_lines, suite, verdicts
 
 CLUSTER = load_inventory(ROOT / "inventories" / "wetopi.yaml")
@@ -123,10 +123,7 @@ def test_a_prerequisite_that_fails_later_makes_b_stale(ledger, prerequisite):
     assert blockers(ledger) == [f"{prerequisite} (FAIL)"]
     stale = {status.key: status.invalid_reason for status in list_gate_statuses(ledger.read())}
     assert {stale[gate] for gate in B} == {f"it needs {prerequisite}, which is FAIL now"}
-    assert (
-        advice.get_next_step(list_gate_statuses(ledger.read()), ledger.read())
-        == f"pytest --gate={prerequisite}"
-    )
+    assert get_next_step(ledger.read()) == f"pytest --gate={prerequisite}"
 
 
 def test_the_earliest_missing_step_is_suggested_for_any_gate(ledger):

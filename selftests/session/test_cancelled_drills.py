@@ -9,7 +9,7 @@ from rke2_acceptance.cluster.queries.milestones import ARMING, DISARMING, LOCKIN
 from rke2_acceptance.drills.locks import StopRequestedError
 from rke2_acceptance.procedures.gates import get_gate
 from rke2_acceptance.records.applylog.record import CANCELLED_FACT, REFUSED_FACT, LineKind
-from rke2_acceptance.records.report.standing import compute_standing
+from rke2_acceptance.records.standing.decision import compute_standing
 from rke2_acceptance.session.outcomes import GateAttempt, RunInterruptedError
 from rke2_acceptance.session.run import Run
 from selftests.records.applylog.log_builder import AT, LogBuilder

@@ -122,7 +122,7 @@ def test_conditional_changes_are_announced_after_the_cleanup_stop_is_set(
         "no undo a deleted Secret cannot be restored",
         "NO RETURN only if its value is plaintext, and --authorize=NAME --scope=G.4 is given: on",
         "is given: on the Kubernetes API: delete an exposed Secret",
-        "changes on the Kubernetes API: edit what Git manages",
+        "refresh the Application; on the Kubernetes API: edit what Git manages",
         "undo if it is not healed: on the Kubernetes API: restore what Git manages",
         "Point of no return: the change marked NO RETURN in G.4.",
     ):

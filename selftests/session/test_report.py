@@ -243,14 +243,14 @@ def test_the_script_enables_the_filters_and_they_hide_other_gates(report, tmp_pa
     source = (report.path.parent / "apply-log.html").read_text()
     assert re.search('<div id="filter" class="filter" hidden>', source)
     unfiltered = re.search(
-        r"(\d+) of (\d+) gates shown", browse(report.path.parent / "apply-log.html", tmp_path)
+        r"(\d+) of (\d+) results shown", browse(report.path.parent / "apply-log.html", tmp_path)
     )
     assert unfiltered
     assert unfiltered[1] == unfiltered[2]
 
     page = tmp_path / "searched.html"
     page.write_text(source.replace('id="filter-text"', 'id="filter-text" value="B.2 keepalived"'))
-    filtered = re.search(r"(\d+) of (\d+) gates shown", browse(page, tmp_path))
+    filtered = re.search(r"(\d+) of (\d+) results shown", browse(page, tmp_path))
     assert filtered
     assert 0 < int(filtered[1]) < int(filtered[2])
 

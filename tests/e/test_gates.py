@@ -27,6 +27,7 @@ from rke2_acceptance.components.cilium.endpoints import (
 )
 from rke2_acceptance.components.cilium.lan import (
     check_lan_allows_cilium,
+    list_lan_warnings,
     summarize_lan_connectivity,
     wait_for_agent_probes,
 )
@@ -295,6 +296,7 @@ def test_the_node_lan_lets_cilium_through(
     )
     record("node LAN", summarize_lan_connectivity(lan))
     require_no_findings(check_lan_allows_cilium(lan, cluster))
+    record_warnings(record, list(list_lan_warnings(lan)))
     observed = "The agents reach each other through the tunnel."
     if lan.ports:
         observed = (

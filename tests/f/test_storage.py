@@ -20,6 +20,9 @@ from rke2_acceptance.api import (
 )
 from rke2_acceptance.cluster.queries.gate_warnings import require_only_warnings
 from rke2_acceptance.cluster.queries.results import require_known, value_or_unknown
+from rke2_acceptance.components.ceph.csi.class_settings import (
+    check_classes_in_files,
+)
 from rke2_acceptance.components.ceph.csi.settings import (
     check_ceph_fits_settings,
     check_csi_config_complete,
@@ -58,6 +61,7 @@ from ..helpers import (
     describe_ready_pods,
     exclude_replaced_pods,
     get_ceph_settings,
+    list_storage_class_problems,
     record_pod_nodes,
     retry,
     soft_checks,
@@ -171,14 +175,17 @@ def test_the_driver_may_be_installed_with_what_there_is(
     )
     require_no_findings(checkout_findings)
     ceph_findings = check_ceph_fits_settings(ceph_settings.ceph_cluster(), config, cluster)
-    secret_findings = ceph_settings.missing_secrets(config)
+    class_findings = (
+        *check_classes_in_files(config.classes, cluster),
+        *ceph_settings.missing_secrets(config),
+    )
     warnings = (
         *list_config_warnings(config),
         *list_key_warnings(require_known(user)),
         *checkout_findings,
     )
     require_only_warnings(
-        record, (*ceph_findings, *secret_findings, *checkouts, *monitor_findings, *warnings)
+        record, (*ceph_findings, *class_findings, *checkouts, *monitor_findings, *warnings)
     )
     require_attested_fsid_and_pool(statement(), config, cluster)
 
@@ -243,21 +250,10 @@ def test_the_storage_class_is_as_designed(
 
     STOP: run the playbook, or correct the class by a reviewed pull request.
     """
-    ceph, secret = get_ceph_settings(cluster)
-    expected = {
-        "provisioner": "rbd.csi.ceph.com",
-        "allowVolumeExpansion": True,
-        "reclaimPolicy": "Delete",  # Otherwise images stay when their claims are deleted.
-        "pool": ceph.pool,
-        "csi.storage.k8s.io/provisioner-secret-namespace": secret.namespace,
-        "csi.storage.k8s.io/provisioner-secret-name": secret.name,
-        "csi.storage.k8s.io/node-stage-secret-namespace": secret.namespace,
-        "csi.storage.k8s.io/node-stage-secret-name": secret.name,
-    }
-
+    ceph, _ = get_ceph_settings(cluster)
     with explain_failure(hint=Fix("run the playbook ceph-csi.yml")):
         storage_class = client.StorageV1Api(kube).read_storage_class(ceph.storage_class)
-    parameters = storage_classes.apply_default_secret(storage_class.parameters or {})
+    parameters = storage_class.parameters or {}
     fsid = parameters.get("clusterID", "")
     settings = {
         "provisioner": storage_class.provisioner,
@@ -274,19 +270,14 @@ def test_the_storage_class_is_as_designed(
         "be created again to change its parameters"
     )
     where = f"StorageClass {ceph.storage_class}"
-    for key, value in expected.items():
-        observed = settings.get(key, parameters.get(key))
+    for problem in list_storage_class_problems(storage_class, cluster):
         with softly(where, fix):
-            assert observed == value, f"{key} is {observed!r}, expected {value!r}"
-    for part in ("name", "namespace"):
-        key = f"csi.storage.k8s.io/controller-expand-secret-{part}"
-        with softly(where, fix):
-            assert parameters.get(key), f"{key} is missing, so no volume could be expanded"
+            raise AssertionError(problem)
     with softly(where, fix):
         assert fsid, "there is no clusterID, expected Ceph's fsid"
         assert not fsid.startswith("<"), f"clusterID is {fsid!r}, expected Ceph's fsid"
     with softly():
-        findings = storage_classes.missing_secrets(storage_class.parameters or {})
+        findings = storage_classes.missing_secrets(parameters)
         assert_only_warnings(record, findings)
     record("observed", _describe_storage_class(ceph.storage_class, settings))
 

@@ -108,7 +108,7 @@ def test_the_driver_left_no_error_without_a_success(
     summary = summarize_csi_logs(logs, names, volume.deleted_volume)
     record("logs", summary)
     findings = check_csi_errors_resolved(logs, names, volume.deleted_volume)
-    restarts = (*volume.list_restarts_during_test(), *volume.list_earlier_restarts())
+    restarts = (*volume.list_restarts_during_test(), *volume.list_restart_loops())
     require_only_warnings(record, (*findings, *restarts))
     errors = format_count(summary["errors of this volume"], "error")
     conclusion = "The warnings say what remains unclear." if findings else "None is unresolved."

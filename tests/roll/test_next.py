@@ -68,7 +68,7 @@ def test_api(roll: RollContext) -> None:
     acceptable=True,
 )
 def test_vip(roll: RollContext) -> None:
-    """Another server can hold the VIP."""
+    """Keepalived is active on another server."""
     wait_until(roll, "keepalived runs on another server", check_other_vip_holder)
 
 

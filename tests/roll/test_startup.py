@@ -20,6 +20,7 @@ IN_PLACE = [kind for kind in RollKind if kind is not RollKind.REPLACE]
 
 CONFIGURATION_STOP = "RKE2 runs with older settings, and would not come back with those on disk."
 REJOIN_STOP = "The cluster would reject the node at its next start."
+NODE_REJOIN_STOP = "The node could not rejoin the cluster at its next start."
 PREREQUISITES_STOP = "RKE2 reads these at every start. Put them back before it restarts."
 TARGET_STOP = "The new version would be installed, and would then not start."
 
@@ -85,9 +86,9 @@ def test_configuration_of_node(roll: RollContext) -> None:
     )
 
 
-@next_node.gate("rejoin", stop=REJOIN_STOP, kinds=IN_PLACE, acceptable=True)
+@next_node.gate("rejoin", stop=NODE_REJOIN_STOP, kinds=IN_PLACE, acceptable=True)
 def test_token_of_node(roll: RollContext) -> None:
-    """The node has the cluster's token and its own node password."""
+    """The node has the credentials and the ports to rejoin."""
     roll.require(check_rejoin, check_ports)
     roll.facts["observed"] = (
         f"The join credentials of {roll.node.name} have no unaccepted difference from the "

@@ -1,5 +1,6 @@
-name: a hook and a ConfigMap that has left Git are listed before the one that Argo CD heals
+name: a full sync would run a hook and delete a ConfigMap that has left Git
 phase: g
+expect: {G.9: UNKNOWN}
 faults:
   - gitops-manages:
 objects:

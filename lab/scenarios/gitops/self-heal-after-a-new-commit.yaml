@@ -1,5 +1,6 @@
-name: the plain root Application's last sync is older than main, so the self-heal is a full sync
+name: the root Application has a Deployment, a Service and a ConfigMap, and a commit since its last sync
 phase: g
 faults:
   - gitops-manages:
+  - gitops-workload:
   - gitops-new-commit:

@@ -163,7 +163,7 @@ class Location:
         """Build the error for the unknown key at this location."""
         closest = find_similar(key, allowed_keys, 0.0)
         hint = f"the closest known key is `{closest}`" if closest else "none is expected"
-        return self.error(f"unknown key; {hint}{_describe_odd_character(key)}")
+        return self.error(f"unknown key; {hint}{describe_odd_character(key)}")
 
 
 @dataclass(frozen=True, slots=True)
@@ -215,7 +215,7 @@ class YamlValue:
         is_quoted = self.node.style in {"'", '"'}
         if is_quoted and unquoted_pattern and re.fullmatch(unquoted_pattern, text):
             return "; remove the quotes, which make it text"
-        return _describe_odd_character(text)
+        return describe_odd_character(text)
 
     def as_table(
         self,
@@ -370,7 +370,7 @@ def decode_text(data: bytes, file: str) -> str:
     return re.sub(r"\r\n?", "\n", text.removeprefix("\ufeff"))
 
 
-def _describe_odd_character(text: str, where: str = "") -> str:
+def describe_odd_character(text: str, where: str = "") -> str:
     """Describe the first character that only looks like ASCII, or return an empty string."""
     for char in text:
         code = f"U+{ord(char):04X}"
@@ -389,7 +389,7 @@ def locate_odd_character(text: str) -> str:
     for number, line in enumerate(text.split("\n"), start=1):
         if line.isascii():
             continue
-        if odd := _describe_odd_character(_COMMENT_OR_QUOTED.sub("", line), f" in line {number}"):
+        if odd := describe_odd_character(_COMMENT_OR_QUOTED.sub("", line), f" in line {number}"):
             return odd
     return ""
 
@@ -402,7 +402,7 @@ def describe_character_near(text: str, line_number: int) -> str:
     for number, line in reversed(lines[-_LINES_TO_SEARCH:]):
         if re.match(r"[ -]*\t", line):
             return f"; found a tab in line {number}: indent with spaces"
-        if odd := _describe_odd_character(_COMMENT_OR_QUOTED.sub("", line), f" in line {number}"):
+        if odd := describe_odd_character(_COMMENT_OR_QUOTED.sub("", line), f" in line {number}"):
             return odd
     return ""
 
@@ -414,7 +414,7 @@ def describe_syntax_error(error: yaml.MarkedYAMLError, text: str) -> tuple[int |
         return None, _describe_problem(error)
     # A line that is indented with no-break spaces can also break the line after it.
     nearby = text.split("\n")[max(0, mark.line - 1) : mark.line + 1]
-    odd = _describe_odd_character("".join(line.partition("#")[0] for line in nearby))
+    odd = describe_odd_character("".join(line.partition("#")[0] for line in nearby))
     return mark.line + 1, _describe_problem(error) + odd
 
 

@@ -322,7 +322,7 @@ read_ranges = define_text(
 )
 
 read_label = define_text(
-    f"{_LABEL_KEY_PATTERN}={_LABEL_VALUE_PATTERN}",
+    f"{_LABEL_KEY_PATTERN}=({_LABEL_VALUE_PATTERN})?",
     "a label as key=value",
     lambda text: Label(*text.split("=")),
 )

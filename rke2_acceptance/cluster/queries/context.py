@@ -14,7 +14,6 @@ from rke2_acceptance.cluster.queries.findings import (
     Finding,
     Findings,
     Level,
-    as_finding,
     combine_findings,
     get_level,
     require_no_findings,
@@ -227,7 +226,7 @@ class Context:
                 return self.evaluate(*checks)
             except InconclusiveError as error:
                 # `check_eventually` would give up on an inconclusive first attempt.
-                return (as_finding(str(error)),)
+                return (Finding(str(error), level=Level.UNKNOWN),)
 
         policy = self._get_wait_policy(within)
         require_no_findings(check_eventually(attempt, self.wait, policy, description))

@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Any, Final, Protocol, Self, TypeAlias, TypeVar
 from rke2_acceptance.common.findings.repairs import Effect
 from rke2_acceptance.common.findings.verdicts import CheckFailedError, InconclusiveError
 from rke2_acceptance.common.messages.text import mentions_all
+from rke2_acceptance.common.workstation.yaml_text import dumped_as_text
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Mapping
@@ -41,12 +42,17 @@ def _escape_quoted_newlines(hint: Hint, observed: str) -> Hint:
     return reword(hint, escaped)
 
 
+@dumped_as_text
 class Hint(str):  # noqa: SLOT000
     """What to do next. It is labelled `next`, unless a subclass says whether it only reads.
 
     A string operation returns a plain string, which has lost the label and the declarations of a
     `Fix`. mypy rejects that as a hint. Derive one hint from another with `reword`.
     """
+
+    def __new__(cls, text: object = "") -> Self:
+        """Create a hint. One without a label is a plain string, which every serializer accepts."""
+        return cast("Self", str.__str__(str(text))) if cls is Hint else super().__new__(cls, text)
 
 
 NO_HINT: Final = Hint()

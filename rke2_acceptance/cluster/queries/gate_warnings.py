@@ -12,7 +12,7 @@ from rke2_acceptance.cluster.queries.findings import Findings, Level, get_level,
 def record_warnings(record: Callable[[str, object], None], warnings: Sequence[str]) -> None:
     """Record a gate's warnings, if it has any. They do not change its verdict."""
     if warnings:
-        record(WARNINGS, [str.__str__(warning) for warning in warnings])
+        record(WARNINGS, list(warnings))
 
 
 def require_only_warnings(record: Callable[[str, object], None], findings: Findings) -> None:

@@ -10,6 +10,12 @@ from typing import Final
 LOCKING: Final = "take the lock"
 """The first step of every drill."""
 
+REFRESHING: Final = "refresh the Application"
+"""The step that makes Argo CD compare an Application with Git now, instead of minutes later."""
+
+PREPARATIONS: Final = frozenset({LOCKING, REFRESHING})
+"""The changes that disrupt nothing. A drill that has sent no others has not begun."""
+
 HEALTH_BEFORE: Final = "health before"
 """The step whose state `failed` keeps a drill from starting on an unhealthy cluster."""
 

@@ -18,17 +18,23 @@ from typing import TYPE_CHECKING, TypeAlias, TypeVar
 
 from rke2_acceptance.cluster.inventory.limits import Seconds
 from rke2_acceptance.cluster.queries.findings import (
+    NO_HINT,
+    Diagnose,
+    Finding,
     Findings,
     FindingsMessage,
+    Level,
     PermanentFinding,
     ProvisionalFinding,
     format_findings,
+    get_level,
+    split_into_findings,
 )
 from rke2_acceptance.common.findings.verdicts import CheckFailedError, InconclusiveError
 from rke2_acceptance.common.messages.text import sanitize
 
 if TYPE_CHECKING:
-    from collections.abc import Callable
+    from collections.abc import Callable, Iterable
 
     from rke2_acceptance.cluster.inventory.limits import Limits
     from rke2_acceptance.cluster.queries.findings import Wait
@@ -233,6 +239,54 @@ def after_restart_policy(limits: Limits) -> WaitPolicy:
     return WaitPolicy("settling", limits.reboot_residue, limits.nodes_ready_poll)
 
 
+def remember_last_poll(
+    observe: Callable[[], T], check: Callable[[T], Iterable[Finding]]
+) -> Callable[[], T]:
+    """Return `observe`, changed so that an inconclusive sample quotes the last conclusive one.
+
+    A lost connection then cannot hide a fault that a wait has seen. The result stays inconclusive,
+    because the fault might have ended in time.
+
+    Args:
+        observe: Takes one sample.
+        check: Returns the findings of a sample.
+    """
+    latest: list[T] = []
+
+    def observe_and_remember() -> T:
+        try:
+            latest[:] = [observe()]
+        except InconclusiveError as error:
+            quotes = [quote for sample in latest for quote in _quote_faults(check(sample))]
+            if not quotes:
+                raise
+            raise InconclusiveError(format_findings([str(error), *quotes])) from None
+        return latest[0]
+
+    return observe_and_remember
+
+
+def _quote_faults(findings: Iterable[Finding]) -> list[Finding]:
+    """Return the failures as findings of an earlier poll, without advice that may be stale."""
+    faults = [
+        finding
+        for finding in findings
+        if get_level(finding) is Level.FAIL and not isinstance(finding, ProvisionalFinding)
+    ]
+    return [
+        Finding(
+            f"the last conclusive poll found: {fault.observed}",
+            where=fault.where,
+            expected=fault.expected,
+            details=fault.details,
+            hint=fault.hint if isinstance(fault.hint, Diagnose) else NO_HINT,
+            identity=fault.identity,
+            shows=fault.shows,
+        )
+        for fault in split_into_findings(*faults)
+    ]
+
+
 def check_eventually(
     check: Callable[[], Findings], wait: Wait, policy: WaitPolicy, description: str
 ) -> Findings:
@@ -254,6 +308,7 @@ def check_eventually(
     last_error: InconclusiveError | None = None
     attempts, states = 0, set[Findings]()
     measured_wait = ""
+    check = remember_last_poll(check, tuple)
 
     def attempt() -> Findings:
         nonlocal findings, last_error, attempts
@@ -362,6 +417,7 @@ def wait_for(check: Callable[[], Findings], wait: Wait, limits: Limits, descript
         CheckFailedError: The last attempt still had findings.
         InconclusiveError: The first or the last attempt was inconclusive.
     """
+    check = remember_last_poll(check, tuple)
     if check():
         wait(
             lambda: format_findings(check()),

@@ -39,6 +39,7 @@ _WITHHELD_KEYS: Final = frozenset(
         *("env", "command", "args", "httpHeaders", "annotations", "managedFields"),
         *("data", "binaryData", "stringData", "volumeAttributes", "flexVolume"),
         *("helm", "helm_values", "valuesContent", "kustomize", "plugin", "jsonnet", "info"),
+        *("generators", "templatePatch"),
     }
 )
 REASONS_WITH_OUTPUT: Final = (

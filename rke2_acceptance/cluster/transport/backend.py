@@ -184,9 +184,7 @@ class BastionBackend(testinfra_base.BaseBackend):  # type: ignore[misc]  # testi
             return build_command_error(
                 result.request, f"cannot be executed: {reason}", hint=hint
             ).finding
-        hint = Fix(
-            f"install it on {self.hostname}; to test whether it exists, use host.exists(NAME)"
-        )
+        hint = Fix("install it; to test whether it exists, use host.exists(NAME)")
         return build_command_error(result.request, f"is not installed: {reason}", hint=hint).finding
 
     def _find_sudo_error(self, result: CommandResult) -> Finding | None:

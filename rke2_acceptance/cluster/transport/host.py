@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Any, Final
 from testinfra.backend import parse_hostspec
 from testinfra.host import Host
 from testinfra.modules.file import GNUFile
+from testinfra.modules.process import PosixProcess
 from testinfra.modules.service import SystemdService
 from testinfra.modules.socket import LinuxSocketSS
 
@@ -321,7 +322,14 @@ class ClusterHost(Host):  # type: ignore[misc]  # testinfra is not typed
         if name in _LINUX_MODULES and self.backend.hostname != WORKSTATION:
             # Every node has Linux and systemd; detecting that would take four round trips.
             module = type(name, (_LINUX_MODULES[name],), {"_host": self})
-        module = _patch_testinfra_module(name, module or super().__getattr__(name))
+        try:
+            module = module or super().__getattr__(name)
+        except NotFoundError:
+            if name != "process":
+                raise
+            # testinfra has looked for /bin/ps. Running `ps` shows whether the command is missing.
+            module = type(name, (PosixProcess,), {"_host": self})()
+        module = _patch_testinfra_module(name, module)
         setattr(self, name, module)
         return module
 

@@ -37,7 +37,10 @@ class Cause(StrEnum):
     """A serial play stops at any of the faults above, and so never reaches the later nodes."""
     VIP_UNASSIGNED = "vip-unassigned"
     ENDPOINT_DOWN = "endpoint-down"
+    KUBELET_SILENT = "kubelet-silent"
+    """The node does not report, and its host shows no reason. `RKE2_DOWN` covers this too."""
     CILIUM_ABSENT = "cilium-absent"
+    KUBE_PROXY = "kube-proxy"
     CILIUM_AGENT = "cilium"
     CILIUM_OPERATOR = "cilium-operator"
     HUBBLE_RELAY = "hubble-relay"
@@ -46,6 +49,7 @@ class Cause(StrEnum):
     """keepalived's check fails on a healthy server. A gate `shows` this and the faults below."""
     TUNNEL_BLOCKED = "tunnel-blocked"
     POD_DOWN = "pod-down"
+    REPOSITORY_FAILS = "repository-fails"
     DUPLICATE_ADDRESS = "duplicate-address"
     EXPOSED_KEY = "exposed-key"
 
@@ -59,7 +63,7 @@ def is_shown_by_gate(name: str) -> bool:
 
     Such a cause is not measured, so whether it is present is known only after the run.
     """
-    shown = {Cause.CHECK_SCRIPT, Cause.TUNNEL_BLOCKED, Cause.POD_DOWN}
+    shown = {Cause.CHECK_SCRIPT, Cause.TUNNEL_BLOCKED, Cause.POD_DOWN, Cause.REPOSITORY_FAILS}
     return name[:1].isupper() or name.partition(" ")[0] in shown
 
 

@@ -17,17 +17,35 @@ class Effect(StrEnum):
     HARMLESS = "harmless"
     """It has none of the other effects. It frees disk space or corrects a file, for example."""
     STARTS = "starts"
-    """It starts a unit, a container or a machine."""
+    """It starts a machine, a container, or a unit other than RKE2's."""
+    STARTS_RKE2 = "starts-rke2"
+    """It starts RKE2 on the finding's node. On an etcd server, this can form a second cluster."""
+    STARTS_SERVERS = "starts-servers"
+    """It starts RKE2 on whichever servers are stopped, even if the finding names another node."""
     STOPS = "stops"
     """It stops or restarts a pod, or a program other than RKE2."""
     STOPS_NODE = "stops-node"
     """It stops or restarts RKE2, or reboots the host. On a server, this needs quorum to spare."""
+    APPLIES_ROLE = "applies-role"
+    """It applies the Ansible role that writes RKE2's settings, which restarts RKE2."""
+    CONTINUES_ROLLOUT = "continues-rollout"
+    """It upgrades and restarts the remaining nodes, even if the finding names another node."""
     RUNS_KILLALL = "runs-killall"
     """It runs `rke2-killall.sh`, which stops the node, and whose old versions can delete data."""
     CHANGES_ETCD = "changes-etcd"
     """It changes etcd's members, its database, its snapshots, or the objects that it stores."""
+    CHANGES_ETCD_ITSELF = "changes-etcd-itself"
+    """Of those, it changes etcd's members, or compacts, defragments or disarms its database."""
     DELETES = "deletes"
     """It deletes, moves or replaces RKE2's data or programs on a host."""
+
+
+NODE_STOPS: Final = frozenset(
+    {Effect.STOPS_NODE, Effect.APPLIES_ROLE, Effect.CONTINUES_ROLLOUT, Effect.RUNS_KILLALL}
+)
+"""The effects that take RKE2 down on a node, usually in order to start it again."""
+RKE2_STARTS: Final = frozenset({Effect.STARTS_RKE2, Effect.STARTS_SERVERS})
+"""The effects that start RKE2 where it is not running."""
 
 
 class Edit(StrEnum):

@@ -22,6 +22,10 @@ _OBJECT_NAME = re.compile(
     r' \\?"[a-z0-9][\w.:-]{0,100}\\?")'
 )
 """Matches a Kubernetes object in an error, such as `StatefulSet/logs` or `secrets "key"`."""
+_FATAL_MARKER = re.compile(r"(?i)(?:(?<![\w-])|(?<=\\n))fatal: ")
+_ERROR_MARKER = re.compile(r"(?i)(?:(?<![\w-])|(?<=\\n))(?<!rpc )error: (?!desc = )")
+_ADVICE_START = re.compile(r"(?<!:)(?:\n\n|\\n\\n)")
+"""Matches an empty line, after which a command only gives general advice."""
 
 
 def register_redactor(redact_prefix: Callable[[str, int], tuple[str, bool]]) -> None:
@@ -173,6 +177,26 @@ def elide_error(text: str, limit: int, head_percent: int = 40) -> str:
     head = text[: min(name.start(), limit // 6)].rpartition(" ")[0]
     rest = elide_middle(text[name.start() :], limit - len(head) - len(" … "), head_percent=55)
     return f"{head} … {rest}"
+
+
+def elide_around_error(text: str, limit: int, head_percent: int = 40) -> str:
+    """Shorten a redacted text like `elide_error`, but keep what surrounds `fatal:` or `error:`.
+
+    Git and Helm state their error between their callers' prefixes and their own closing advice.
+    Git gives some reasons on the line before it.
+    """
+    line = " ".join(text.split())
+    shortened = elide_error(line, limit, head_percent)
+    marker = _FATAL_MARKER.search(text) or _ERROR_MARKER.search(text)
+    if len(line) <= limit or marker is None:
+        return shortened
+    before = " ".join(text[: marker.start()].split())
+    error = " ".join(_ADVICE_START.split(text[marker.start() :], maxsplit=1)[0].split())
+    share = limit // 3
+    if f"{before[-share // 2 :]} {error[:share]}".strip() in shortened:
+        return shortened
+    error = elide_error(error, limit - min(len(before), share) - 1, head_percent=60)
+    return f"{elide_error(before, limit - len(error) - 1, head_percent=30)} {error}".strip()
 
 
 def drop_cut_words(text: str) -> str:

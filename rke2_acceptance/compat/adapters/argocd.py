@@ -1,4 +1,4 @@
-"""Attributes that the results of the Argo CD fixtures had in release 0.1."""
+"""Attributes that the results of the Argo CD fixtures had in earlier releases."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from rke2_acceptance.cluster.queries.json_models import parse_optional_time
 if TYPE_CHECKING:
     from datetime import datetime
 
-    from rke2_acceptance.cluster.queries.kube.argocd import ManagedResource
+    from rke2_acceptance.cluster.queries.kube.argocd import ManagedResource, Operation
     from rke2_acceptance.components.argocd.application import Application
     from rke2_acceptance.components.argocd.cli import RepositoryConnection
 
@@ -27,6 +27,13 @@ def compared_source(application: Application) -> tuple[str, str, str] | None:
 def conditions(application: Application) -> tuple[tuple[str, str], ...]:
     """Return the type and the message of each condition of an Argo CD Application."""
     return tuple((condition.type, condition.message) for condition in application.status.conditions)
+
+
+def has_run_all_hooks(operation: Operation) -> bool:
+    """Return whether it was a successful full sync, whose result lists any hooks."""
+    request = operation.order.sync
+    skips_hooks = request.resources or request.sync_strategy.apply is not None
+    return operation.phase == "Succeeded" and not (skips_hooks or request.dry_run)
 
 
 def history_length(application: Application) -> int:

@@ -1,4 +1,4 @@
-"""Attributes that the nftables ruleset and the OpenTofu plan had in release 0.1."""
+"""Attributes that the results of the Ceph fixtures had in earlier releases."""
 
 from __future__ import annotations
 
@@ -6,6 +6,8 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any
 
 if TYPE_CHECKING:
+    from rke2_acceptance.components.ceph.csi.class_secrets import SecretUse
+    from rke2_acceptance.components.ceph.csi.config_files import CsiConfigFile
     from rke2_acceptance.components.ceph.network.nftables import Rule, Ruleset
     from rke2_acceptance.components.ceph.tofu_plan import Change, Resource
 
@@ -70,3 +72,8 @@ def unknown_values(change: Change) -> Any:
 def is_imported(resource: Resource) -> bool:
     """Return whether the OpenTofu plan imports the resource."""
     return resource.change.importing is not None
+
+
+def secrets_by_class(file: CsiConfigFile) -> tuple[tuple[str, tuple[SecretUse, ...]], ...]:
+    """Return the name of each StorageClass in a file, with the Secrets that it uses."""
+    return tuple((settings.name, settings.secrets) for settings in file.classes)

@@ -41,6 +41,9 @@ ATTRIBUTES: Final[dict[str, dict[str, str]]] = {
         "out_of_sync": "saw_out_of_sync",
         "recorded": "original_config_map",
     },
+    "components.ceph.csi.config_files:CsiConfigFile": {
+        "secrets": "compat.adapters.ceph:secrets_by_class"
+    },
     "components.ceph.csi.settings:CephUser": {"admin": "is_admin", "missing": "missing_keys"},
     "components.ceph.csi.volume_lifecycle:ProvisionedVolume": {"drivers": "driver_pods"},
     "components.ceph.csi.volume_lifecycle:VolumeLifecycle": {"open": "needs_cleanup"},
@@ -309,6 +312,7 @@ ATTRIBUTES: Final[dict[str, dict[str, str]]] = {
     },
     "cluster.queries.kube.argocd:Operation": {
         "automated": "order.initiated_by.automated",
+        "has_run_all_hooks": "compat.adapters.argocd:has_run_all_hooks",
         "dry": "order.sync.dry_run",
         "path": "result.source.path",
         "repo": "result.source.repo",

@@ -35,6 +35,7 @@ METHODS: Final[dict[str, dict[str, str]]] = {
     "components.ceph.csi.volume_lifecycle:VolumeLifecycle": {
         "begin": "provision",
         "end": "delete_claim",
+        "list_earlier_restarts": "list_restart_loops",
         "logged": "fetch_driver_logs",
         "recreate": "recreate_pod_and_read",
         "write": "write_marker",

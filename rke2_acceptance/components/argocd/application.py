@@ -45,11 +45,16 @@ from rke2_acceptance.components.argocd.cli import (
     normalize_repository_url,
     quote_error,
 )
+from rke2_acceptance.components.argocd.comparison_errors import (
+    advise_refresh,
+    refer_to_credential_gate,
+)
 from rke2_acceptance.components.argocd.errors import (
     COMPARISON_ERRORS,
     SYNC_ERRORS,
     add_known_error,
     find_known_error,
+    link_to_repository,
 )
 from rke2_acceptance.components.nodes.readiness import compute_elapsed_bounds
 
@@ -94,6 +99,22 @@ class Application:
         return (destination.server or destination.name) in _IN_CLUSTER_DESTINATIONS
 
     @property
+    def is_healthy(self) -> bool:
+        """Return whether its health is Healthy."""
+        return self.status.health.status == "Healthy"
+
+    @property
+    def revisions(self) -> tuple[str, ...]:
+        """Return the revision of each source with which it was last compared."""
+        sync = self.status.sync
+        return sync.revisions if self.spec.sources else (sync.revision,)
+
+    @property
+    def has_comparison_error(self) -> bool:
+        """Return whether its last comparison with Git has failed."""
+        return any(condition.type == "ComparisonError" for condition in self.status.conditions)
+
+    @property
     def is_syncing(self) -> bool:
         """Return whether a sync is requested or in progress."""
         return self.sync_requested or (self.operation is not None and self.operation.running)
@@ -102,9 +123,9 @@ class Application:
     def has_failed_commit(self) -> bool:
         """Return whether the sync of its current commit failed. Argo CD then stops self-healing."""
         sync = self.operation
-        return bool(
-            sync and sync.failed and sync.result.revision in {"", self.status.sync.revision}
-        )
+        if not (sync and sync.failed and sync.result.revisions in {(), self.status.sync.revisions}):
+            return False
+        return sync.result.revision in {"", self.status.sync.revision}
 
     def __str__(self) -> str:
         return f"Application {self.name}"
@@ -201,10 +222,14 @@ def check_root_application(
     """
     if application is None:
         return (_describe_missing_application(cluster),)
-    hint = format_argocd_hint(cluster, "app", "get", application.name, "--refresh")
+    arguments = ("app", "get", application.name)
+    refresh = format_argocd_hint(cluster, *arguments, "--refresh")
+    # After a failed comparison, the refresh is part of the repair.
+    hint = format_argocd_hint(cluster, *arguments) if application.has_comparison_error else refresh
+    problems = _check_synced_and_healthy(application, refresh)
     findings = (
         *_check_spec_matches_inventory(application, cluster),
-        *(Finding(finding, diagnose=[hint]) for finding in _check_synced_and_healthy(application)),
+        *(Finding(finding, diagnose=[hint]) for finding in problems),
     )
     return findings or combine_findings((), _check_status_is_recent(application, cluster, clock))
 
@@ -259,14 +284,17 @@ def _check_spec_matches_inventory(application: Application, cluster: Cluster) ->
         yield PermanentFinding(message, hint=Fix(f"check its finalizers, then: {apply}"))
 
 
-def _check_synced_and_healthy(application: Application) -> Iterator[Finding]:
-    """Yield findings unless the Argo CD Application is Synced and Healthy."""
+def _check_synced_and_healthy(application: Application, refresh: str = "") -> Iterator[Finding]:
+    """Yield findings unless the Application is Synced and Healthy. `refresh` compares it again."""
     sync, health = application.status.sync, application.status.health.status
     # An error comes first, because the states below follow from it.
     errors = [row for row in application.status.conditions if row.type.endswith("Error")]
     for error in errors:
         finding = Finding(f"{application} has a {excerpt(error.type)}")
-        yield explain_condition(finding, application, error.type, error.message)
+        finding = explain_condition(finding, application, error.type, error.message)
+        if error.type == "ComparisonError":
+            finding = advise_refresh(refer_to_credential_gate(finding, error.message), refresh)
+        yield link_to_repository(finding, error.message)
     if sync.status != "Synced":
         state = excerpt(sync.status) if sync.status else "not compared yet"
         last_sync = application.operation
@@ -278,6 +306,8 @@ def _check_synced_and_healthy(application: Application) -> Iterator[Finding]:
             f"{application} is {state}", expected="expected Synced", subjects=subjects
         )
         finding = identify(finding, differing)
+        if errors and sync.status == "Unknown":
+            finding = link_to_repository(finding, errors[0].message)
         yield explain_sync(finding, last_sync) if last_sync and not errors else finding
     elif (
         sync.compared_to is not UNSET

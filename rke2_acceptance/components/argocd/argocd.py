@@ -8,7 +8,7 @@ from urllib.parse import quote
 from rke2_acceptance.cluster.queries.findings import Diagnose, Finding, Findings, Fix
 from rke2_acceptance.cluster.queries.host import clocks
 from rke2_acceptance.cluster.queries.kube import objects
-from rke2_acceptance.cluster.queries.kube.argocd import ApplicationObject
+from rke2_acceptance.cluster.queries.kube.argocd import ApplicationObject, ApplicationSetObject
 from rke2_acceptance.cluster.queries.kube.namespaces import NamespaceObject
 from rke2_acceptance.cluster.queries.kube.pod_model import PodObject
 from rke2_acceptance.cluster.queries.kube.pods import PodList, parse_selected_pods
@@ -82,6 +82,13 @@ class ArgoCd(Observer):
         """Return an Application that another one manages, or None if it does not exist."""
         # The names come from an Application's status. A plan's placeholders stay readable.
         return self._query_application(quote(namespace, safe="<>"), quote(name, safe="<>"))
+
+    @query
+    def application_set(self, namespace: str, name: str) -> Query[ApplicationSetObject | None]:
+        """Return an ApplicationSet that an Application manages, or None if it does not exist."""
+        return objects.query_object(
+            self.cluster, ApplicationSetObject, quote(name, safe="<>"), quote(namespace, safe="<>")
+        )
 
     def _query_application(self, namespace: str, name: str) -> Query[Application | None]:
         """Return the named Application, or None if it does not exist."""

@@ -1,7 +1,7 @@
 """Reads the Applications below the root, and warns about those that are unhealthy.
 
 Argo CD gives a child Application no health in its parent, so the root stays Synced and Healthy
-whatever happens to the workloads.
+whatever happens to the workloads. The Applications of an ApplicationSet count as children too.
 """
 
 from __future__ import annotations
@@ -9,12 +9,15 @@ from __future__ import annotations
 import shlex
 from collections import deque
 from dataclasses import dataclass
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Final
+
+from msgspec import structs
 
 from rke2_acceptance.cluster.queries.findings import Diagnose, Finding, Level
 from rke2_acceptance.cluster.queries.results import excerpt
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.components.argocd.application import describe_unhealthy_resources
+from rke2_acceptance.components.argocd.cli import format_application_name, format_argocd_hint
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Iterator
@@ -23,20 +26,26 @@ if TYPE_CHECKING:
     from rke2_acceptance.components.argocd.application import Application
     from rke2_acceptance.components.argocd.argocd import ArgoCd
 
+_APPLICATION: Final = ("argoproj.io", "Application")
+_APPLICATION_SET: Final = ("argoproj.io", "ApplicationSet")
+
 
 @dataclass(frozen=True, slots=True)
 class Child:
     """An Application that another one manages.
 
     Attributes:
-        resource: Its entry in the parent's status.
+        resource: Its entry in the parent's status. This is an ApplicationSet if the Applications
+            of that set could not be listed.
         application: The Application, or None if it is missing or could not be read.
         read_problem: Why `application` is None, worded to follow its name.
+        diagnose: The command that shows what is wrong with it.
     """
 
     resource: ManagedResource
     application: Application | None = None
     read_problem: str = ""
+    diagnose: str = ""
 
 
 def iterate_children(
@@ -44,18 +53,45 @@ def iterate_children(
 ) -> Iterator[Child]:
     """Yield this cluster's Applications at any depth below the root, nearest first."""
     # An Application may manage itself or its parent.
-    visited = {(root.namespace, root.name)}
+    visited = {("Application", root.namespace, root.name)}
     pending = deque(root.status.resources)
     while pending:
         resource = pending.popleft()
-        key = (resource.namespace, resource.name)
-        if (resource.group, resource.kind) != ("argoproj.io", "Application") or key in visited:
+        kind = (resource.group, resource.kind)
+        key = (resource.kind, resource.namespace, resource.name)
+        if kind not in {_APPLICATION, _APPLICATION_SET} or key in visited:
             continue
         visited.add(key)
+        if kind == _APPLICATION_SET:
+            generated, problem = _list_generated_applications(argocd, resource)
+            pending += generated
+            if problem:
+                yield _build_unread_child(resource, problem)
+            continue
         child = _fetch_child(argocd, resource)
         if child.application and child.application.is_in_cluster and should_descend(child):
             pending += child.application.status.resources
         yield child
+
+
+def _list_generated_applications(
+    argocd: ArgoCd, resource: ManagedResource
+) -> tuple[list[ManagedResource], str]:
+    """Return an entry for each Application of an ApplicationSet, and why any are left out."""
+    try:
+        application_set = argocd.application_set.refresh(resource.namespace, resource.name)
+    except InconclusiveError as error:
+        return [], f"was not checked: {excerpt(str(error))}"
+    if application_set is None:
+        return [], "does not exist"
+    status = application_set.status
+    # Git has only the set, so the set's entry says whether they are as Git wants them.
+    generated = [
+        structs.replace(resource, kind="Application", name=item.name) for item in status.resources
+    ]
+    if status.resources_count > len(generated):
+        return generated, "was only partly checked, because its status omits some Applications"
+    return generated, ""
 
 
 def _fetch_child(argocd: ArgoCd, resource: ManagedResource) -> Child:
@@ -63,8 +99,20 @@ def _fetch_child(argocd: ArgoCd, resource: ManagedResource) -> Child:
     try:
         application = argocd.child_application.refresh(resource.namespace, resource.name)
     except InconclusiveError as error:
-        return Child(resource, read_problem=f"was not checked: {excerpt(str(error))}")
-    return Child(resource, application, "" if application else "does not exist")
+        return _build_unread_child(resource, f"was not checked: {excerpt(str(error))}")
+    if application is None:
+        return _build_unread_child(resource, "does not exist")
+    # Argo CD does not store the health of each object in the Application, so kubectl lacks it.
+    name = format_application_name(argocd.cluster, resource.namespace, resource.name)
+    refresh = ("--refresh",) if application.has_comparison_error else ()
+    diagnose = format_argocd_hint(argocd.cluster, "app", "get", name, *refresh)
+    return Child(resource, application, diagnose=diagnose)
+
+
+def _build_unread_child(resource: ManagedResource, problem: str) -> Child:
+    """Return a child that is missing or could not be read."""
+    command = ("kubectl", "-n", resource.namespace, "get", resource.kind.lower(), resource.name)
+    return Child(resource, read_problem=problem, diagnose=shlex.join(command))
 
 
 def list_child_warnings(children: Iterable[Child]) -> list[Finding]:
@@ -74,20 +122,11 @@ def list_child_warnings(children: Iterable[Child]) -> list[Finding]:
         application = child.application
         problems = _list_problems(application) if application else [child.read_problem]
         if problems:
-            resource = child.resource
-            command = (
-                "kubectl",
-                "-n",
-                resource.namespace,
-                "describe",
-                "application",
-                resource.name,
-            )
             warnings.append(
                 Finding(
-                    f"the child {excerpt(str(resource))} {' and '.join(problems)}",
+                    f"the child {excerpt(str(child.resource))} {' and '.join(problems)}",
                     details=describe_unhealthy_resources(application) if application else (),
-                    hint=Diagnose(shlex.join(command)),
+                    hint=Diagnose(child.diagnose),
                     level=Level.WARN,
                 )
             )

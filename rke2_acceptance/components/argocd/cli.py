@@ -1,7 +1,7 @@
 """Runs `argocd` on the bastion, shortens its errors, and builds its commands for the operator.
 
 The CLI reaches the server through its own port-forward, with the administrator's kubeconfig. The
-version needs no login, but listing repositories does. `--core` mode needs no login either, but its
+version needs no login, but the other commands do. `--core` mode needs no login either, but its
 results come from the CLI itself and not from the server.
 """
 
@@ -45,12 +45,18 @@ from rke2_acceptance.cluster.queries.results import (
 from rke2_acceptance.cluster.queries.subjects import Kind, Subject
 from rke2_acceptance.common.findings.repairs import Effect
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
-from rke2_acceptance.common.messages.text import drop_cut_words, elide_error, redact_start
+from rke2_acceptance.common.messages.text import drop_cut_words, elide_around_error, redact_start
+from rke2_acceptance.components.argocd.errors import (
+    COMPARISON_ERRORS,
+    KnownError,
+    add_known_error,
+    find_known_error,
+)
 from rke2_acceptance.components.nodes.pins import format_pin_hint
 
 if TYPE_CHECKING:
     from rke2_acceptance.cluster.inventory.cluster import Cluster
-    from rke2_acceptance.cluster.queries.requests import CommandResult
+    from rke2_acceptance.cluster.queries.requests import CommandResult, Result
 
 _ERROR_PREFIXES: Final = re.compile(
     r"rpc error: code = \w+ desc = |Unable to connect to repository: "
@@ -70,6 +76,11 @@ _SERVER_DOWN: Final = re.compile(r"Failed to establish connection|cannot find re
 _TLS_REFUSED: Final = re.compile(r"\bEOF\b|connection reset|handshake")
 # The CLI stores this option with the login, so later commands do not need it.
 _PLAINTEXT_ADVICE: Final = "if the server has `server.insecure`, add --plaintext to `argocd login`"
+_PERMISSION_DENIED: Final = KnownError(
+    r"^rpc error: code = permissiondenied",
+    "the account that is logged in may not read the Application",
+    "Log in to argocd with an account that has the permission `applications, get`.",
+)
 _CREDENTIAL_FREE_URL: Final = re.compile(
     r"https?://[\w.-]+(:\d+)?(/[\w.~%/-]*)?"
     r"|(ssh://)?[\w.-]+@[\w.-]+(:\d+)?(/[\w.~%/-]*)?"
@@ -98,6 +109,11 @@ def format_argocd_hint(cluster: Cluster, *arguments: str) -> Hint:
     return Hint(f"on {cluster.admin_host}: {build_argocd_command(cluster, shlex.join(arguments))}")
 
 
+def format_application_name(cluster: Cluster, namespace: str, name: str) -> str:
+    """Return an Application's name for `argocd`, with its namespace unless that is Argo CD's."""
+    return name if namespace in {"", get_argocd_namespace(cluster)} else f"{namespace}/{name}"
+
+
 def quote_error(message: str) -> str:
     """Quote an error message, keeping both ends of a long one and the object that it names.
 
@@ -105,7 +121,7 @@ def quote_error(message: str) -> str:
     """
     text = _ERROR_PREFIXES.sub("", redact_start(message, len(message))).strip()
     if len(text) > _MAX_ERROR_LENGTH:
-        text = drop_cut_words(elide_error(text, _MAX_ERROR_LENGTH, head_percent=48))
+        text = drop_cut_words(elide_around_error(text, _MAX_ERROR_LENGTH, head_percent=48))
     return excerpt(text)
 
 
@@ -195,6 +211,44 @@ class ArgoCdCli(Observer):
         output = require_executed((yield request))
         fatal = find_fatal_message(output.stderr_text)
         return replace(output, stderr=fatal.encode(errors="replace")) if fatal else output
+
+    def build_application_request(self, *arguments: str) -> HostCommand:
+        """Return the request to run `argocd app`, whose output and errors can quote manifests."""
+        limits = self.cluster.limits
+        command = build_argocd_command(self.cluster, shlex.join(("app", *arguments)))
+        # Argo CD may have to fetch the repository and render a chart.
+        timeout = limits.connect + max(limits.kubectl, limits.argocd_sync)
+        return HostCommand(self.cluster.admin_host, f"{command} </dev/null", timeout, secret=True)
+
+    def require_application_output(self, result: Result) -> CommandResult:
+        """Return the result of such a request, or raise `InconclusiveError` if it has failed.
+
+        Only the class of an error is reported, because Helm's errors repeat the chart's values.
+        """
+        output = require_executed(result)
+        if output.rc == 0:
+            return output
+        error = find_fatal_message(output.stderr_text) or output.stderr_text
+        if match := _LOGGED_OUT.search(error):
+            reason = error if error.startswith("rpc error: code = Unauthenticated") else match[0]
+            stderr = reason.encode(errors="replace")
+            raise InconclusiveError(self._describe_logged_out(replace(output, stderr=stderr)))
+        is_from_server = error.startswith("rpc error")
+        if not is_from_server and (match := _SERVER_DOWN.search(error)):
+            raise InconclusiveError(
+                self._describe_server_failure(replace(output, stderr=match[0].encode()))
+            )
+        command = output.request.command.removesuffix(" </dev/null")
+        finding = Finding(
+            f"`argocd app` exited with status {output.rc}",
+            where=self.cluster.admin_host,
+            details=["its error is not shown, because it can quote the Application's values"],
+            diagnose=[f"on {self.cluster.admin_host}: {command} >/dev/null"],
+        )
+        known = find_known_error(error, (_PERMISSION_DENIED, *COMPARISON_ERRORS))
+        # The log of argocd-repo-server repeats the error, so it is not examined either.
+        finding = add_known_error(finding, known).copy_with(diagnose=finding.diagnose, subjects=())
+        raise InconclusiveError(finding)
 
     def _describe_logged_out(self, output: CommandResult) -> Finding:
         """Return the finding that the argocd CLI on the bastion is not logged in."""
@@ -293,7 +347,9 @@ def check_argocd_versions(versions: ArgoCdVersions, cluster: Cluster) -> Finding
         Finding(
             f"Argo CD: the {component} is {excerpt(version)}",
             expected=f"expected {pinned}",
-            hint=format_pin_hint("install the pinned version", "argocd", version.partition("+")[0]),
+            hint=format_pin_hint(
+                "install the pinned version", "argocd", version.partition("+")[0], phases="phase G"
+            ),
             code=FindingCode.VERSION_PIN,
         )
         for component, version in (("client", versions.client), ("server", versions.server))

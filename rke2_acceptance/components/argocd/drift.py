@@ -6,7 +6,7 @@ restore the value, the drill restores it and fails.
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from functools import partial
 from typing import TYPE_CHECKING, NoReturn
 
@@ -15,6 +15,7 @@ from rke2_acceptance.cluster.queries.findings import (
     Finding,
     Findings,
     Hint,
+    Level,
     format_findings,
 )
 from rke2_acceptance.cluster.queries.gate_warnings import record_warnings
@@ -23,6 +24,7 @@ from rke2_acceptance.cluster.queries.kube.argocd import (
     ApplicationStatus,
     ManagedResource,
     Operation,
+    SyncStatus,
 )
 from rke2_acceptance.cluster.queries.kube.config_map_usage import ConfigMapUsage
 from rke2_acceptance.cluster.queries.requests import KUBERNETES
@@ -34,23 +36,19 @@ from rke2_acceptance.components.argocd.application import (
     controller_logs_command,
     get_controller_subject,
     get_source_path,
-    get_target_namespace,
     summarize_last_sync,
 )
 from rke2_acceptance.components.argocd.argocd import APPLICATION_CONTROLLER, ArgoCd
 from rke2_acceptance.components.argocd.children import list_child_warnings
 from rke2_acceptance.components.argocd.cli import format_argocd_hint, quote_error
-from rke2_acceptance.components.argocd.drift_edit import ConfigMap, ConfigMapEdit
-from rke2_acceptance.components.argocd.drift_target import (
-    DriftTarget,
-    TargetSearch,
-    require_self_healing,
-)
-from rke2_acceptance.components.argocd.full_sync import heals_with_full_sync
+from rke2_acceptance.components.argocd.drift_edit import ConfigMap, ConfigMapEdit, ManagedObjects
+from rke2_acceptance.components.argocd.drift_target import DriftTarget, TargetSearch
+from rke2_acceptance.components.argocd.full_sync import list_side_effects
+from rke2_acceptance.components.argocd.ignored_differences import ArgoCdSettings
+from rke2_acceptance.components.argocd.inspection import ApplicationInspector, format_app_get
 from rke2_acceptance.drills.dry_run import DryRunContext
 from rke2_acceptance.drills.placeholders import make_placeholder
 from rke2_acceptance.drills.recovery import Recovery
-from rke2_acceptance.drills.step import build_display_fields
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable
@@ -72,7 +70,11 @@ _PLACEHOLDER_TARGET = ManagedResource(
 _PLACEHOLDER_APPLICATION = Application(
     make_placeholder("application"),
     ApplicationSpec(),
-    ApplicationStatus(resources=(_PLACEHOLDER_TARGET,), operation_state=Operation()),
+    ApplicationStatus(
+        sync=SyncStatus(revision=make_placeholder("commit")),
+        resources=(_PLACEHOLDER_TARGET,),
+        operation_state=Operation(),
+    ),
 )
 
 
@@ -98,23 +100,31 @@ def get_deferral_reason(application: Application, cluster: Cluster, clock: Skew 
 
 @dataclass(slots=True)
 class SelfHealTracker:
-    """The Application and ConfigMap from before the edit, and whether drift was seen since."""
+    """The Application and ConfigMap from before the edit, and what has been seen since.
+
+    Attributes:
+        side_effects: What the syncs since the edit have done besides updating objects.
+    """
 
     original_application: Application
     original_config_map: ConfigMap
     target: ManagedResource
     saw_out_of_sync: bool = False
+    side_effects: list[str] = field(default_factory=list)
 
     def check_healed(
         self, application: Application | None, config_map: ConfigMap | None
     ) -> Findings:
         """Return findings unless an automated sync has restored the ConfigMap and all is Synced.
 
-        Each call also notes whether Argo CD has reported the drift.
+        Each call also notes whether Argo CD has reported the drift, and any side effects.
         """
         if application is None:
             return (Finding(f"{self.original_application} is gone"),)
         status, last_sync = application.status, application.operation
+        if last_sync and self._is_new(last_sync):
+            effects = list_side_effects(last_sync, self.original_application.revisions)
+            self.side_effects = list(dict.fromkeys([*self.side_effects, *effects]))
         # Another object's drift proves nothing about this one.
         self.saw_out_of_sync |= self._contains_target(
             resource for resource in status.resources if resource.sync == "OutOfSync"
@@ -139,7 +149,15 @@ class SelfHealTracker:
             state,
             self._check_healed_by_sync(last_sync),
         )
-        return tuple(Finding(problem, details=details) for problem in problems if problem)
+        return tuple(
+            Finding(problem, details=() if index else details)
+            for index, problem in enumerate(filter(None, problems))
+        )
+
+    def _is_new(self, operation: Operation) -> bool:
+        """Return whether the sync has started since the edit."""
+        before = self.original_application.operation
+        return not (operation == before or (before and _started_before_edit(operation, before)))
 
     def _check_config_map_restored(self, config_map: ConfigMap | None) -> str:
         """Return how the ConfigMap differs from the original, or "" if it does not."""
@@ -155,10 +173,9 @@ class SelfHealTracker:
 
     def _check_healed_by_sync(self, operation: Operation | None) -> str:
         """Return "" if this is a new, successful, automated sync of the target, or else why not."""
-        before = self.original_application.operation
         if operation is None or operation.started is None:
             return "no sync operation has healed it"
-        if operation == before or (before and _started_before_edit(operation, before)):
+        if not self._is_new(operation):
             return "no sync operation has started since the edit"
         if not operation.order.initiated_by.automated:
             return "the newer operation was started manually, not by Argo CD"
@@ -211,10 +228,11 @@ class DriftDrill:
     def __init__(self, context: DrillContext, record: Callable[[str, object], None]) -> None:
         self._context, self._record = context, record
         self._argocd = ArgoCd(context.cluster, context.client)
+        self._inspector = ApplicationInspector(context)
 
     def run(self, defer: Callable[[str], NoReturn]) -> None:
         """Edit a ConfigMap and wait for Argo CD to restore it, or defer if nothing can drift."""
-        context, timeout = self._context, self._context.cluster.limits.argocd_self_heal
+        context = self._context
         clock = value_or_unknown(lambda: self._argocd.clock.refresh(APPLICATION_CONTROLLER))
         before = context.or_placeholder(self._fetch_application, _PLACEHOLDER_APPLICATION)
         if reason := context.or_placeholder(
@@ -223,27 +241,31 @@ class DriftDrill:
             defer(reason)
         context.lock()
         context.require_no_restore_guard(*context.cluster.control_planes)
-        target = self._choose_target(before)
+        root = context.or_placeholder(lambda: self._require_healthy_application(clock), before)
+        search = TargetSearch(self._argocd, self._inspector, root)
+        tracker = None
+        try:
+            target = self._choose_target(search)
+            context.or_placeholder(lambda: self._require_root_still_healthy(clock), None)
+            # Any sync after this moment is attributed to the edit.
+            baseline = context.or_placeholder(lambda: search.require_unchanged(target), root)
+            tracker = SelfHealTracker(baseline, target.config_map, target.resource)
+            self._edit_and_wait(target, tracker, partial(search.fetch_again, baseline))
+        finally:
+            self._record_observations(search, tracker)
+
+    def _edit_and_wait(
+        self,
+        target: DriftTarget,
+        tracker: SelfHealTracker,
+        fetch_owner: Callable[[], Application | None],
+    ) -> None:
+        """Edit the ConfigMap, and wait until Argo CD has restored it."""
+        context = self._context
+        timeout = context.cluster.limits.argocd_self_heal
         config_map = target.config_map
         edit = ConfigMapEdit.from_config_map(config_map)
-        fetch_owner: Callable[[], Application | None] = self._argocd.application.refresh
-        if target.application is not before:
-            child = target.application
-            fetch_owner = partial(
-                self._argocd.child_application.refresh, child.namespace, child.name
-            )
-
-        def fetch_baseline() -> Application:
-            # Any sync after this moment is attributed to the edit.
-            root = self._require_healthy_application(clock)
-            owner = root if target.application is before else fetch_owner()
-            return require_self_healing(owner, target, context.cluster)
-
-        baseline = context.or_placeholder(fetch_baseline, before)
-        tracker = SelfHealTracker(baseline, config_map, target.resource)
         self._announce_target(target, edit)
-        if context.or_placeholder(lambda: heals_with_full_sync(baseline), placeholder=False):
-            self._announce_full_sync(baseline)
         with context.undo_on_error(partial(self._undo, edit, config_map), "it is not healed"):
             edit.apply(context, config_map)
             check = partial(self._check_healed, edit, tracker, fetch_owner)
@@ -268,29 +290,68 @@ class DriftDrill:
         )
         return application
 
-    def _choose_target(self, root: Application) -> DriftTarget:
-        """Return a ConfigMap of the root Application, or else one of a child Application."""
-        search = TargetSearch(self._argocd, root)
-        placeholder = DriftTarget(root, _PLACEHOLDER_TARGET, ConfigMap.placeholder())
-        try:
-            target = self._context.or_placeholder(search.require_target, placeholder)
-        finally:
-            record_warnings(self._record, list_child_warnings(search.children))
+    def _require_root_still_healthy(self, clock: Skew | Unknown) -> None:
+        """Raise `InconclusiveError` if the root Application is no longer Synced and Healthy.
+
+        That is no failure, because the drill's own refresh may have started a deployment.
+        """
+        root = self._fetch_application()
+        if findings := check_root_application(root, self._context.cluster, clock):
+            consequence = f"nothing was edited, because {root} has changed since the drill began"
+            raise InconclusiveError(format_findings(findings, consequence))
+
+    def _choose_target(self, search: TargetSearch) -> DriftTarget:
+        """Return a ConfigMap whose heal can do no harm, or raise `InconclusiveError`."""
+        if isinstance(self._context, DryRunContext):
+            return self._plan_search(self._context)
+        return search.require_target()
+
+    def _plan_search(self, context: DryRunContext) -> DriftTarget:
+        """Plan the requests of the search, because a plan cannot know which Applications exist."""
+        argocd = self._argocd
+        application = _PLACEHOLDER_APPLICATION
+        namespace = _PLACEHOLDER_TARGET.namespace
+        config_maps = argocd.observer_for(ManagedObjects).config_map
+
+        def plan(read: Callable[..., object], *arguments: object) -> None:
+            context.or_placeholder(lambda: read(*arguments), None)
+
+        plan(argocd.observer_for(ArgoCdSettings).ignored_differences.refresh)
+        with context.planner.only_if("the root Application has children"):
+            plan(argocd.application_set.refresh, namespace, make_placeholder("set"))
+            plan(argocd.child_application.refresh, namespace, make_placeholder("child"))
+        plan(argocd.observer_for(ConfigMapUsage).used_names.refresh, namespace)
+        context.planner.add_note("for each suitable Application, until one qualifies:")
+        plan(config_maps.refresh, namespace, _PLACEHOLDER_TARGET.name)
+        self._inspector.refresh(application)
+        plan(self._inspector.read_live_manifests, application)
+        plan(self._inspector.read_git_manifests, application)
+        context.planner.add_note(
+            "several sources each get --revisions and --source-positions instead of --revision"
+        )
+        return DriftTarget(application, _PLACEHOLDER_TARGET, ConfigMap.placeholder())
+
+    def _record_observations(self, search: TargetSearch, tracker: SelfHealTracker | None) -> None:
+        """Record what was passed over, and the warnings. A heal that failed can have some too."""
+        warnings = list_child_warnings(search.children)
+        if search.shared_rules is None:
+            message = "the ignoreDifferences rules in argocd-cm were not checked: it is forbidden"
+            warnings.append(Finding(message, level=Level.WARN))
+        if tracker and tracker.side_effects:
+            warnings.insert(0, self._describe_side_effects(tracker))
+        record_warnings(self._record, warnings)
         if search.skipped:
             self._record("passed over", search.skipped[:_MAX_LOGGED_REASONS])
-        if isinstance(self._context, DryRunContext):
-            self._plan_child_requests(self._context)
-        return target
 
-    def _plan_child_requests(self, context: DryRunContext) -> None:
-        """Plan the requests for child Applications, because a plan cannot know if any exist."""
-        child = (make_placeholder("namespace"), make_placeholder("child"))
-        usage = self._argocd.observer_for(ConfigMapUsage)
-        namespace = get_target_namespace(context.cluster)
-        condition = "the root Application has no suitable ConfigMap, or needs a full sync"
-        with context.planner.only_if(condition):
-            context.or_placeholder(lambda: self._argocd.child_application.refresh(*child), None)
-            context.or_placeholder(lambda: usage.used_names.refresh(namespace), None)
+    def _describe_side_effects(self, tracker: SelfHealTracker) -> Finding:
+        """Return the warning that names all that the heal did besides restoring the edit."""
+        application = tracker.original_application
+        return Finding(
+            f"the sync of {application} did more than restore the edit",
+            details=[f"it {effect}" for effect in tracker.side_effects],
+            hint=format_app_get(application, self._context.cluster, "--show-operation"),
+            level=Level.WARN,
+        )
 
     def _announce_target(self, target: DriftTarget, edit: ConfigMapEdit) -> None:
         """Name the ConfigMap on the console before it is edited, and record it."""
@@ -300,16 +361,6 @@ class DriftDrill:
         if target.usage:
             message += f"; {target.usage}"
         self._context.show_line(message)
-
-    def _announce_full_sync(self, application: Application) -> None:
-        """Say that the heal will apply the whole Application, and record that."""
-        message = (
-            f"Git or the source has changed since the last sync of {application}, so the heal "
-            "will be a full sync; the last one ran no hook, but a newer hook cannot be seen"
-        )
-        self._record("full sync", message)
-        display_fields = build_display_fields(message, "NOTE")
-        self._context.log("full sync", state="done", why=message, **_LOG_FIELDS, **display_fields)
 
     def _check_healed(
         self,

@@ -18,7 +18,6 @@ from msgspec import structs
 from rke2_acceptance.cluster.queries.findings import Finding, Fix, format_findings
 from rke2_acceptance.cluster.queries.json_models import JsonModel, as_json, convert_json
 from rke2_acceptance.cluster.queries.kube import configuration, objects
-from rke2_acceptance.cluster.queries.kube.model import Metadata
 from rke2_acceptance.cluster.queries.query import Observer, Query, query
 from rke2_acceptance.cluster.queries.requests import (
     KUBERNETES,
@@ -40,13 +39,16 @@ EDIT_STEP: Final = "edit what Git manages"
 REVERT_STEP: Final = "restore what Git manages"
 _APPENDED_TEXT: Final = "\n"
 _LAST_APPLIED_ANNOTATION: Final = "kubectl.kubernetes.io/last-applied-configuration"
+_ARGOCD_MANAGER: Final = "argocd-controller"
+_SUITE_MANAGER: Final = "OpenAPI-Generator"
+"""The API derives this name from the User-Agent of the suite, and of any other Python client."""
 
 
 class _LastApplied(JsonModel, frozen=True):
     data: dict[str, str] | None = None
 
 
-class ConfigMap(configuration.ConfigMap, frozen=True):
+class ConfigMap(configuration.ConfigMapWithOwners, frozen=True):
     """A ConfigMap that Git manages. An edit needs its UID and version as preconditions."""
 
     required: ClassVar[tuple[str, ...]] = ("namespace", "uid", "metadata.resource_version")
@@ -54,7 +56,7 @@ class ConfigMap(configuration.ConfigMap, frozen=True):
     @classmethod
     def placeholder(cls, value: str = "") -> ConfigMap:
         """Return a placeholder ConfigMap for `--plan`."""
-        metadata = Metadata(
+        metadata = configuration.MetadataWithOwners(
             name=make_placeholder("configmap"),
             namespace=make_placeholder("namespace"),
             uid=make_placeholder("uid"),
@@ -65,13 +67,31 @@ class ConfigMap(configuration.ConfigMap, frozen=True):
     @property
     def data_from_git(self) -> dict[str, str]:
         """Return the data without the keys that a controller added, which Argo CD ignores."""
+        keys = self._find_keys_from_git()
+        return {key: value for key, value in self.data.items() if keys is None or key in keys}
+
+    def _find_keys_from_git(self) -> set[str] | None:
+        """Return the keys that Argo CD has applied, or None if nothing records them."""
+        if keys := self._list_keys_of(_ARGOCD_MANAGER):
+            return keys
+        # A client-side apply does not take over the keys that already had the right values.
         with suppress(KeyError, ParseError):
-            applied = (
-                as_json(_LastApplied)(self.metadata.annotations[_LAST_APPLIED_ANNOTATION]).data
-                or {}
-            )
-            return {key: value for key, value in self.data.items() if key in applied}
-        return self.data
+            applied = as_json(_LastApplied)(self.metadata.annotations[_LAST_APPLIED_ANNOTATION])
+            return set(applied.data or ())
+        if any(entry.manager == _ARGOCD_MANAGER for entry in self.metadata.managed_fields):
+            # A drill that had to revert its own edit has become the manager of that key.
+            return self._list_keys_of(_SUITE_MANAGER)
+        return None
+
+    def _list_keys_of(self, manager: str) -> set[str]:
+        """Return the keys of the data that `managedFields` gives to this manager."""
+        return {
+            key.removeprefix("f:")
+            for entry in self.metadata.managed_fields
+            if entry.manager == manager
+            for key in entry.fields_v1.data
+            if key != "."
+        }
 
     @property
     def labels_and_data(self) -> tuple[dict[str, str], dict[str, str]]:

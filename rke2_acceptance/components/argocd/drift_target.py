@@ -1,31 +1,36 @@
 """Chooses the ConfigMap that the drift drill edits, from the root Application or its children.
 
-A child Application deploys a real workload, so its ConfigMaps qualify only in this cluster's
-platform namespace, and one that no pod uses is preferred. Before that, an Application that would
-restore only the ConfigMap is preferred to one that would be synced as a whole.
+An Application qualifies only if a full sync would do nothing but restore the edit. A child deploys
+a real workload, so its ConfigMaps qualify only in this cluster's platform namespace.
 """
 
 from __future__ import annotations
 
-from dataclasses import dataclass, replace
-from fnmatch import fnmatchcase
-from typing import TYPE_CHECKING, TypeAlias
+from dataclasses import dataclass
+from typing import TYPE_CHECKING, Final, TypeAlias
 
-from rke2_acceptance.cluster.queries.findings import Diagnose, Finding, Fix
+from rke2_acceptance.cluster.queries.findings import Finding, Fix
 from rke2_acceptance.cluster.queries.identities import identify
 from rke2_acceptance.cluster.queries.json_models import parse_optional_time
 from rke2_acceptance.cluster.queries.kube.config_map_usage import ConfigMapUsage
-from rke2_acceptance.cluster.queries.results import excerpt
+from rke2_acceptance.cluster.queries.results import Unknown, excerpt, value_or_unknown
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
+from rke2_acceptance.common.messages.text import format_omitted
 from rke2_acceptance.components.argocd.application import (
     Application,
     get_source_path,
     get_target_namespace,
 )
 from rke2_acceptance.components.argocd.children import Child, iterate_children
-from rke2_acceptance.components.argocd.cli import format_argocd_hint, get_argocd_namespace
+from rke2_acceptance.components.argocd.cli import get_argocd_namespace
 from rke2_acceptance.components.argocd.drift_edit import ConfigMap, ManagedObjects
-from rke2_acceptance.components.argocd.full_sync import find_full_sync_risk, heals_with_full_sync
+from rke2_acceptance.components.argocd.full_sync import list_manifest_risks, list_status_risks
+from rke2_acceptance.components.argocd.ignored_differences import ArgoCdSettings
+from rke2_acceptance.components.argocd.inspection import (
+    build_refusal,
+    format_app_get,
+    has_exact_revisions,
+)
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
@@ -33,8 +38,13 @@ if TYPE_CHECKING:
     from rke2_acceptance.cluster.inventory.cluster import Cluster
     from rke2_acceptance.cluster.queries.kube.argocd import IgnoredDifference, ManagedResource
     from rke2_acceptance.components.argocd.argocd import ArgoCd
+    from rke2_acceptance.components.argocd.inspection import ApplicationInspector
 
-_MAX_REASONS = 5
+_MAX_REASONS: Final = 10
+_UNUSED: Final = "no pod uses it"
+_USE_NOT_CHECKED: Final = "its use by pods was not checked, because they cannot be listed"
+_USED: Final = "a pod uses it, and may reload it"
+_USAGES_BY_PREFERENCE: Final = (_UNUSED, _USE_NOT_CHECKED, _USED)
 _Candidate: TypeAlias = "tuple[Application, ManagedResource]"
 
 
@@ -43,7 +53,8 @@ class DriftTarget:
     """A ConfigMap that may be edited, and the Application that would restore it.
 
     Attributes:
-        usage: Says whether pods use the ConfigMap of a child Application.
+        application: The Application as it was when its manifests were checked.
+        usage: Says whether pods use the ConfigMap.
     """
 
     application: Application
@@ -58,42 +69,88 @@ class TargetSearch:
     Attributes:
         skipped: Why Applications and ConfigMaps were passed over.
         children: The child Applications that the search has read.
+        shared_rules: The `ignoreDifferences` rules in argocd-cm, or None if that is forbidden.
     """
 
-    def __init__(self, argocd: ArgoCd, root: Application) -> None:
+    def __init__(self, argocd: ArgoCd, inspector: ApplicationInspector, root: Application) -> None:
         self._argocd = argocd
+        self._inspector = inspector
         self._cluster = argocd.cluster
         self._root = root
         self._risks: list[str] = []
+        self._has_unsettled_application = False
+        self._uncompared: Application | None = None
+        self._used_names: dict[str, frozenset[str] | Unknown | None] = {}
+        self._inspected: dict[tuple[str, str], Application | None] = {}
         self.skipped: list[str] = []
         self.children: list[Child] = []
+        self.shared_rules: tuple[IgnoredDifference, ...] | None = ()
 
     def require_target(self) -> DriftTarget:
         """Return the ConfigMap that is safest to edit, or raise `InconclusiveError`."""
-        root = self._root
-        in_root = self._find_editable(self._list_candidates(root))
-        if in_root and not heals_with_full_sync(root):
-            return in_root
-        candidates = self._list_candidates_of_children()
-        if in_root:
-            candidates = [item for item in candidates if not heals_with_full_sync(item[0])]
-        if target := self._find_in_children(candidates) or in_root:
-            return target
+        self.shared_rules = self._argocd.observer_for(ArgoCdSettings).ignored_differences.refresh()
+        candidates = [*self._list_candidates(self._root), *self._list_candidates_of_children()]
+        for listed, resource in sorted(candidates, key=self._rank):
+            key = (listed.namespace, listed.name)
+            if key not in self._inspected:
+                # A refresh is a change, so none is spent on a ConfigMap that cannot be edited.
+                if not self._fetch_editable(resource):
+                    continue
+                self._inspected[key] = self._inspect(listed)
+            application = self._inspected[key]
+            if application is None or resource not in self._list_config_maps(application):
+                continue
+            if config_map := self._fetch_editable(resource):
+                usage = self._describe_usage(resource)
+                return DriftTarget(application, resource, config_map, usage)
         raise InconclusiveError(self._describe_missing_target())
 
+    def fetch_again(self, application: Application) -> Application | None:
+        """Return the current state of the root or of a child, or None if it no longer exists."""
+        if self._is_root(application):
+            return self._argocd.application.refresh()
+        return self._argocd.child_application.refresh(application.namespace, application.name)
+
+    def require_unchanged(self, target: DriftTarget) -> Application:
+        """Return the target's Application if it still qualifies, or raise `InconclusiveError`."""
+        checked = target.application
+        application = self.fetch_again(checked)
+        if application is None:
+            reason = "does not exist"
+        elif application.revisions != checked.revisions:
+            reason = "has moved to another revision since its manifests were checked"
+        elif obstacle := get_self_heal_obstacle(application):
+            reason = obstacle
+        elif application.spec != checked.spec or application.is_healthy < checked.is_healthy:
+            reason = "has changed since its manifests were checked"
+        elif risks := list_status_risks(application, self.shared_rules):
+            reason = f"has changed, and a full sync {risks[0]}"
+        elif target.resource not in self._list_config_maps(application):
+            reason = f"would no longer restore {excerpt(str(target.resource))}"
+        else:
+            return application
+        raise build_refusal(checked, reason, self._cluster)
+
+    def _is_root(self, application: Application) -> bool:
+        """Return whether this is a state of the root Application."""
+        return (application.namespace, application.name) == (self._root.namespace, self._root.name)
+
+    def _list_config_maps(self, application: Application) -> list[ManagedResource]:
+        """Return the Application's ConfigMaps whose edit Argo CD would heal."""
+        resources = list_drift_candidates(application, self._cluster, self.shared_rules or ())
+        namespace = get_target_namespace(self._cluster)
+        is_root = self._is_root(application)
+        return [item for item in resources if is_root or item.namespace == namespace]
+
     def _list_candidates(self, application: Application) -> list[_Candidate]:
-        """Return the Application's ConfigMaps that may be edited, or note why there are none."""
-        resources = list_drift_candidates(application, self._cluster)
-        place = ""
-        if application is not self._root:
-            namespace = get_target_namespace(self._cluster)
-            resources = tuple(item for item in resources if item.namespace == namespace)
-            place = f" in {namespace}"
+        """Return the ConfigMaps that the Application's status allows, or note why it has none."""
+        resources = self._list_config_maps(application)
         if not resources:
+            namespace = get_target_namespace(self._cluster)
+            place = "" if self._is_root(application) else f" in {namespace}"
             self.skipped.append(f"{application} manages no ConfigMap{place} that qualifies")
-        elif risk := _describe_full_sync_risk(application):
-            self._risks.append(f"{application} {risk}")
-            self.skipped.append(f"{application} {risk}")
+        elif risks := list_status_risks(application, self.shared_rules):
+            self._note_risks(application, risks)
             return []
         return [(application, resource) for resource in resources]
 
@@ -110,28 +167,58 @@ class TargetSearch:
                 candidates += self._list_candidates(child.application)
         return candidates
 
-    def _find_in_children(self, candidates: list[_Candidate]) -> DriftTarget | None:
-        """Return the safest of the children's ConfigMaps that can be edited, if there is one."""
-        if not candidates:
-            return None
-        namespace = get_target_namespace(self._cluster)
-        used_names = self._argocd.observer_for(ConfigMapUsage).used_names.refresh(namespace)
+    def _rank(self, candidate: _Candidate) -> tuple[int, int, bool]:
+        """Return the key that sorts unused ConfigMaps first, and then small Applications."""
+        application, resource = candidate
+        usage = _USAGES_BY_PREFERENCE.index(self._describe_usage(resource))
+        return usage, len(application.status.resources), not application.is_healthy
 
-        def rank(candidate: _Candidate) -> tuple[bool, ...]:
-            child, resource = candidate
-            is_used = resource.name in (used_names or ())
-            return heals_with_full_sync(child), is_used, child.status.health.status != "Healthy"
+    def _describe_usage(self, resource: ManagedResource) -> str:
+        """Return the words that say whether a pod uses the ConfigMap."""
+        namespace = resource.namespace
+        if namespace not in self._used_names:
+            query = self._argocd.observer_for(ConfigMapUsage).used_names
+            self._used_names[namespace] = value_or_unknown(lambda: query.refresh(namespace))
+        used_names = self._used_names[namespace]
+        if not isinstance(used_names, frozenset):
+            return _USE_NOT_CHECKED
+        return _USED if resource.name in used_names else _UNUSED
 
-        target = self._find_editable(sorted(candidates, key=rank))
-        if target is None:
+    def _inspect(self, listed: Application) -> Application | None:
+        """Refresh the Application, and return it if a full sync would only restore an edit."""
+        self._inspector.refresh(listed)
+        application = self.fetch_again(listed)
+        if application is None:
+            raise build_refusal(listed, "does not exist", self._cluster)
+        if application.has_comparison_error:
+            self.skipped.append(f"{application} could not be compared with Git")
+            self._uncompared = application
             return None
-        if used_names is None:
-            usage = "its use by pods was not checked, because listing them is forbidden"
-        elif target.resource.name in used_names:
-            usage = "a pod uses it, and may reload it"
-        else:
-            usage = "no pod uses it"
-        return replace(target, usage=usage)
+        if obstacle := get_self_heal_obstacle(application):
+            self.skipped.append(f"{application} {obstacle}")
+            self._has_unsettled_application |= not application.has_failed_commit
+            return None
+        if not self._list_candidates(application):
+            return None
+        if not has_exact_revisions(application):
+            reason = "does not report the revision with which it was compared"
+            raise build_refusal(application, reason, self._cluster)
+        live = self._inspector.read_live_manifests(application)
+        in_git = self._inspector.read_git_manifests(application)
+        if risks := list_manifest_risks(application, (*in_git, *live)):
+            self._note_risks(application, risks)
+            return None
+        # Output that is empty for some other reason must not count as free of hooks.
+        if not any(manifest.resource.kind == "ConfigMap" for manifest in in_git):
+            reason = "has no ConfigMap in the output of `argocd app manifests`"
+            raise build_refusal(application, reason, self._cluster)
+        return application
+
+    def _note_risks(self, application: Application, risks: Iterable[str]) -> None:
+        """Note what a full sync of the Application would do."""
+        reasons = [f"a full sync of {application} {risk}" for risk in risks]
+        self._risks += reasons
+        self.skipped += reasons
 
     def _find_obstacle(self, child: Child) -> str:
         """Return why the child Application would not heal an edit, or "" if it would."""
@@ -151,50 +238,57 @@ class TargetSearch:
             return False
         return (root_time - child_time).total_seconds() > self._cluster.limits.argocd_self_heal
 
-    def _find_editable(self, candidates: Iterable[_Candidate]) -> DriftTarget | None:
-        """Return the first candidate that exists, is mutable and has data, if there is one."""
-        managed_objects = self._argocd.observer_for(ManagedObjects)
-        for application, resource in candidates:
-            config_map = managed_objects.config_map.refresh(resource.namespace, resource.name)
-            reason = get_uneditable_reason(config_map)
-            if config_map is not None and not reason:
-                return DriftTarget(application, resource, config_map)
+    def _fetch_editable(self, resource: ManagedResource) -> ConfigMap | None:
+        """Return the ConfigMap if it exists, is mutable and has data, or note why not."""
+        query = self._argocd.observer_for(ManagedObjects).config_map
+        config_map = query.refresh(resource.namespace, resource.name)
+        if reason := get_uneditable_reason(config_map):
             self.skipped.append(f"{excerpt(str(resource))} {reason}")
-        return None
+            return None
+        return config_map
 
     def _describe_missing_target(self) -> Finding:
         """Return the finding that says how to get a ConfigMap that can be edited."""
-        exclusions = (
-            "system namespaces, hooks, and objects that are ignored, not Synced or due for pruning "
-            "are excluded"
-        )
-        advice = (
-            f"add a ConfigMap to Git under {get_source_path(self._cluster)}, with the namespace "
-            f"{get_target_namespace(self._cluster)} and one key under `data`; no pod needs it"
-        )
-        if self._risks:
-            advice = (
-                "either ask the Application's owner to sync it at a suitable time, and run this "
-                "drill before the next commit; or add a plain ConfigMap to Git in an Application "
-                "without hooks that has selfHeal, with the namespace "
-                f"{get_target_namespace(self._cluster)} and one key under `data`"
-            )
         reasons = list(dict.fromkeys([*self._risks, *self.skipped]))
         details = reasons[:_MAX_REASONS]
         if omitted := len(reasons) - len(details):
-            details.append(f"and {omitted} more")
+            details.append(f"and {format_omitted(omitted)}")
+        path = get_source_path(self._cluster)
+        config_map = (
+            f"with the namespace {get_target_namespace(self._cluster)} and one key under `data`; "
+            "no pod needs it"
+        )
+        diagnose = []
+        if uncompared := self._uncompared:
+            advice = f"repair the cause of the ComparisonError of {uncompared}"
+            diagnose.append(format_app_get(uncompared, self._cluster))
+        elif self._has_unsettled_application:
+            advice = (
+                "the refresh may have found a new commit; wait until the Application is Synced "
+                "and idle"
+            )
+        elif self._risks:
+            advice = (
+                f"add a child Application to Git under {path} that has automated.selfHeal and "
+                f"manages only one ConfigMap, {config_map}"
+            )
+            if self.shared_rules is None:
+                advice = f"let the kubeconfig's user read the ConfigMap argocd-cm, or {advice}"
+            elif any(rule.kind in {"*", "ConfigMap"} for rule in self.shared_rules):
+                advice += "; give that Application the sync option RespectIgnoreDifferences=true"
+        else:
+            advice = f"add a ConfigMap to Git under {path}, {config_map}"
+            details.append(
+                "system namespaces, hooks, and objects that are ignored, not Synced or due for "
+                "pruning are excluded"
+            )
         finding = Finding(
             f"no ConfigMap of {self._root} or its children can be edited",
-            details=details if self._risks else [*details, exclusions],
-            hint=Fix(advice),
+            details=details,
+            diagnose=diagnose,
+            fix=[Fix(advice)],
         )
         return identify(finding, self.skipped)
-
-
-def _describe_full_sync_risk(application: Application) -> str:
-    """Return the harm that healing an edit could do, worded to follow the Application's name."""
-    risk = "" if application.has_failed_commit else find_full_sync_risk(application)
-    return risk and f"would heal the edit with a full sync, which {risk}"
 
 
 def get_self_heal_obstacle(application: Application) -> str:
@@ -209,42 +303,29 @@ def get_self_heal_obstacle(application: Application) -> str:
         "has an error condition": any(item.type.endswith("Error") for item in status.conditions),
         "is syncing": application.is_syncing,
         "does not heal drift until a sync of its commit succeeds": application.has_failed_commit,
+        # `argocd app manifests` would render its unhydrated source instead of what is synced.
+        "has a sourceHydrator, so its hooks cannot be listed": (
+            application.spec.source_hydrator is not None
+        ),
     }
     return next((reason for reason, applies in obstacles.items() if applies), "")
 
 
-def require_self_healing(
-    application: Application | None, target: DriftTarget, cluster: Cluster
-) -> Application:
-    """Return the Application if it would still restore the target, or raise `InconclusiveError`."""
-    if application is None:
-        reason = "does not exist"
-    elif not (
-        reason := get_self_heal_obstacle(application) or _describe_full_sync_risk(application)
-    ):
-        if target.resource in list_drift_candidates(application, cluster):
-            return application
-        reason = f"would no longer restore {excerpt(str(target.resource))}"
-    hint = Diagnose(format_argocd_hint(cluster, "app", "get", target.application.name))
-    raise InconclusiveError(
-        Finding(f"nothing was edited, because {target.application} {reason}", hint=hint)
-    )
-
-
 def list_drift_candidates(
-    application: Application, cluster: Cluster
+    application: Application, cluster: Cluster, shared_rules: Iterable[IgnoredDifference] = ()
 ) -> tuple[ManagedResource, ...]:
     """Return the managed ConfigMaps that are safe to edit, in the Application's order.
 
     Those that Kubernetes, Cilium or Argo CD depend on are excluded. Other kinds are never edited,
     because that could destroy data, credentials or dependent objects.
     """
+    rules = (*application.spec.ignore_differences, *shared_rules)
     return tuple(
         resource
         for resource in application.status.resources
         if (resource.group, resource.kind) == ("", "ConfigMap")
         and _is_synced_from_git(resource)
-        and not any(_ignores_data(rule, resource) for rule in application.spec.ignore_differences)
+        and not any(_ignores_data(rule, resource) for rule in rules)
         and resource.name != "kube-root-ca.crt"
         and resource.namespace not in {"", get_argocd_namespace(cluster)}
         and not resource.namespace.startswith(("kube-", "cilium"))
@@ -257,15 +338,10 @@ def _is_synced_from_git(resource: ManagedResource) -> bool:
 
 
 def _ignores_data(rule: IgnoredDifference, resource: ManagedResource) -> bool:
-    """Return whether the `ignoreDifferences` rule covers more of the resource than its metadata."""
-    matches = (
-        fnmatchcase(resource.group, rule.group)
-        and fnmatchcase(resource.kind, rule.kind)
-        and rule.namespace in {"", resource.namespace}
-        and rule.name in {"", resource.name}
-    )
+    """Return whether the `ignoreDifferences` rule may cover the ConfigMap's data."""
     paths = (*rule.json_pointers, *rule.jq_path_expressions)
-    return matches and any(not path[1:].startswith("metadata") for path in paths)
+    is_elsewhere = (path[1:].startswith(("metadata", "spec", "status")) for path in paths)
+    return rule.matches(resource) and not all(is_elsewhere)
 
 
 def get_uneditable_reason(config_map: ConfigMap | None) -> str:

@@ -7,6 +7,7 @@ from typing import Final, NamedTuple
 from rke2_acceptance.cluster.queries.findings import Finding, Fix
 from rke2_acceptance.cluster.queries.known_causes import normalize_line
 from rke2_acceptance.cluster.queries.subjects import Kind, Subject
+from rke2_acceptance.common.findings.causes import Cause
 from rke2_acceptance.common.findings.repairs import Effect
 
 
@@ -20,6 +21,11 @@ class KnownError(NamedTuple):
     meaning: str
     repair: str
     component: str = ""
+
+    @property
+    def fault(self) -> str:
+        """Return the name under which a failed connection to the repository shows this error."""
+        return Cause.REPOSITORY_FAILS.on(self.meaning)
 
 
 CREDENTIAL_REFUSED: Final = KnownError(
@@ -131,6 +137,12 @@ def find_known_error(message: str, known_errors: Iterable[KnownError]) -> KnownE
     """Return the first of the classes to which Argo CD's message belongs."""
     text = normalize_line(message)
     return next((error for error in known_errors if re.search(error.pattern, text)), None)
+
+
+def link_to_repository(finding: Finding, message: str) -> Finding:
+    """Let the finding share the card of the repository, if that fails with the same error."""
+    error = find_known_error(message, COMPARISON_ERRORS)
+    return finding.copy_with(symptom_of=(error.fault,), may_be_effect=True) if error else finding
 
 
 def add_known_error(finding: Finding, error: KnownError | None) -> Finding:

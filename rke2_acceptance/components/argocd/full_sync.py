@@ -1,69 +1,149 @@
-"""Predicts whether Argo CD would heal an edit with a full sync, and what that sync could harm.
+"""Finds what a full sync of an Application would do besides restoring an edited ConfigMap.
 
-Argo CD heals only the edited object if the last sync had the current revisions and sources. After
-any other commit, even to another directory, the heal is a full sync. That runs the Application's
-hooks, and applies the fields under `ignoreDifferences` too.
+Argo CD sometimes heals only the edited object, but an Application does not show whether it will.
+Every heal is therefore assumed to be a full sync. Each risk is worded to follow "a full sync".
 """
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Final
 
-from msgspec import to_builtins
+from msgspec import structs
 
 from rke2_acceptance.cluster.queries.results import excerpt
+from rke2_acceptance.components.argocd.application_manifests import (
+    HELM_HOOK,
+    HOOK,
+    SYNC_OPTIONS,
+    SYNC_WAVE,
+)
 
 if TYPE_CHECKING:
+    from collections.abc import Iterable, Iterator, Sequence
+
+    from rke2_acceptance.cluster.queries.kube.argocd import (
+        IgnoredDifference,
+        ManagedResource,
+        Operation,
+    )
     from rke2_acceptance.components.argocd.application import Application
+    from rke2_acceptance.components.argocd.application_manifests import Manifest
+
+_HELM_SYNC_HOOKS: Final = frozenset({"pre-install", "post-install", "pre-upgrade", "post-upgrade"})
+"""A sync does not run Helm's other hooks, such as tests."""
+_REPLACING_OPTIONS: Final = ("Force=true", "Replace=true")
 
 
-def heals_with_full_sync(application: Application) -> bool:
-    """Return whether the next self-heal would sync the whole Application."""
-    if (last_sync := application.operation) is None:
-        return True
-    spec = application.spec
-    result = last_sync.result
-    current = application.status.sync
-    if spec.sources:
-        return _differ((result.revisions, result.sources), (current.revisions, spec.sources))
-    return _differ((result.revision, result.source), (current.revision, spec.source))
+def list_status_risks(
+    application: Application, shared_rules: Sequence[IgnoredDifference] | None
+) -> list[str]:
+    """Return the risks that the Application itself shows.
+
+    Args:
+        application: It must be Synced, or else its objects cannot be told from leftovers.
+        shared_rules: The `ignoreDifferences` rules in argocd-cm, or None if they cannot be read.
+    """
+    policy = application.spec.sync_policy
+    risks = []
+    for resource in application.status.resources:
+        if resource.hook:
+            risks.append(_describe_hook(resource))
+        elif resource.requires_pruning:
+            risks.append(f"could delete {excerpt(str(resource))}, which is not in Git")
+        elif resource.sync_wave and not application.is_healthy:
+            risks.append(_describe_wave(resource))
+    if "Replace=true" in policy.sync_options:
+        risks.append("would replace every object (Replace=true), and so reset what is not in Git")
+    if policy.managed_namespace_metadata is not None:
+        namespace = excerpt(application.spec.destination.namespace)
+        risks.append(
+            f"would reset the labels and annotations of the namespace {namespace} "
+            "(managedNamespaceMetadata)"
+        )
+    if not policy.respects_ignored_differences:
+        risks += _describe_ignored_fields(application, shared_rules)
+    return risks
 
 
-def _differ(synced: object, desired: object) -> bool:
-    """Return whether Argo CD would see a difference between these parts of an Application."""
-    return _drop_defaults(to_builtins(synced)) != _drop_defaults(to_builtins(desired))
+def _describe_ignored_fields(
+    application: Application, shared_rules: Sequence[IgnoredDifference] | None
+) -> Iterator[str]:
+    """Yield a risk for each object that may differ from Git although it is Synced."""
+    for resource in application.status.resources:
+        if resource.hook or resource.requires_pruning:
+            continue
+        if any(rule.matches(resource) for rule in application.spec.ignore_differences):
+            reason = "ignoreDifferences in the Application"
+        elif any(rule.matches(resource) for rule in shared_rules or ()):
+            reason = "ignoreDifferences in argocd-cm"
+        elif shared_rules is None and resource.kind != "ConfigMap":
+            reason = "argocd-cm was not checked, because reading it is forbidden"
+        else:
+            continue
+        yield f"could overwrite ignored fields of {excerpt(str(resource))} ({reason})"
 
 
-def _drop_defaults(value: object) -> object:
-    """Remove empty fields, which a manifest may spell out and Argo CD's status may omit."""
-    if isinstance(value, list | tuple):
-        return [_drop_defaults(item) for item in value]
-    if not isinstance(value, dict):
-        return value
-    # In Helm's values, `false` and an empty string override the chart's defaults.
-    fields = {
-        key: item if key == "valuesObject" else _drop_defaults(item) for key, item in value.items()
+def list_manifest_risks(application: Application, manifests: Iterable[Manifest]) -> list[str]:
+    """Return the risks in the annotations of the Application's objects, live and in Git."""
+    # Git may omit the namespace, and the same object must be named only once.
+    cluster_scoped = {
+        (resource.kind, resource.name)
+        for resource in application.status.resources
+        if not resource.namespace
     }
-    return {key: item for key, item in fields.items() if item}
+    risks = []
+    for manifest in manifests:
+        resource = manifest.resource
+        if not resource.namespace and (resource.kind, resource.name) not in cluster_scoped:
+            resource = structs.replace(resource, namespace=application.spec.destination.namespace)
+        is_helm_hook = not _HELM_SYNC_HOOKS.isdisjoint(manifest.list_values(HELM_HOOK))
+        options = [
+            item for item in _REPLACING_OPTIONS if item in manifest.list_values(SYNC_OPTIONS)
+        ]
+        if HOOK in manifest.annotations or is_helm_hook:
+            risks.append(_describe_hook(resource))
+        elif options:
+            risks.append(f"could replace {excerpt(str(resource))} ({', '.join(options)})")
+        elif SYNC_WAVE in manifest.annotations and not application.is_healthy:
+            risks.append(_describe_wave(resource))
+    return list(dict.fromkeys(risks))
 
 
-def find_full_sync_risk(application: Application) -> str:
-    """Return why a self-heal could do more than restore the edited object, or "" if it cannot."""
-    if not heals_with_full_sync(application):
-        return ""
-    last_sync = application.operation
-    resources = (*application.status.resources, *(last_sync.resources if last_sync else ()))
-    for resource in resources:
-        if resource.hook or resource.hook_type:
-            return f"would run the hook {excerpt(str(resource))}"
-        # A sync replaces a Job that is marked for it, and so runs it again.
-        if (resource.group, resource.kind) == ("batch", "Job"):
-            return f"may run {excerpt(str(resource))} again"
-    spec = application.spec
-    if spec.ignore_differences and not spec.sync_policy.respects_ignored_differences:
-        return "would overwrite the fields under `ignoreDifferences`"
-    if "Replace=true" in spec.sync_policy.sync_options:
-        return "would replace every object (Replace=true), and so reset what is not in Git"
-    # A finished hook is usually deleted, so only the result of a sync that ran it still shows it.
-    unseen = "may run hooks: they cannot be seen unless the last sync was full and succeeded"
-    return "" if last_sync and last_sync.has_run_all_hooks else unseen
+def _describe_hook(resource: ManagedResource) -> str:
+    """Return the risk of a hook."""
+    return f"could run the hook {excerpt(str(resource))}"
+
+
+def _describe_wave(resource: ManagedResource) -> str:
+    """Return the risk of a sync wave, which starts only when the earlier waves are healthy."""
+    return (
+        f"could hang, because {excerpt(str(resource))} has a sync-wave and the Application is "
+        "not Healthy"
+    )
+
+
+def list_side_effects(sync: Operation, checked_revisions: Sequence[str]) -> list[str]:
+    """Return what a sync has done besides updating objects, each worded to follow "it".
+
+    An unchanged object can be `configured` or `serverside-applied` too, so those mean nothing.
+    """
+    effects = []
+    revisions = sync.result.revisions or (sync.result.revision,)
+    effects += [
+        f"applied the revision {excerpt(revision)}, which was not checked"
+        for revision in dict.fromkeys(revisions)
+        if revision and revision not in checked_revisions
+    ]
+    for resource in sync.result.resources:
+        name = excerpt(str(resource))
+        if resource.hook_type:
+            effects.append(f"ran the hook {name}")
+        elif resource.sync == "Pruned" or resource.message == "pruned":
+            effects.append(f"pruned {name}")
+        else:
+            effects += [
+                f"{verb} {name}"
+                for verb in ("replaced", "created")
+                if f"/{resource.name} {verb}" in resource.message
+            ]
+    return effects

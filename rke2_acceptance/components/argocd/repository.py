@@ -208,6 +208,8 @@ def _describe_failure(error: str, cluster: Cluster) -> Finding:
     )
     finding = identify(finding, [mask_counters(error)])
     known = find_known_error(error, COMPARISON_ERRORS)
+    if known:
+        finding = finding.copy_with(shows=known.fault)
     if known is CREDENTIAL_REFUSED:
         repair = f"{_RECREATE_SECRET_HINT}, with a valid token"
         return add_known_error(finding, CREDENTIAL_REFUSED._replace(repair=repair))

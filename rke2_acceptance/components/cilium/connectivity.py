@@ -10,7 +10,6 @@ from __future__ import annotations
 
 import re
 from dataclasses import dataclass, field, replace
-from datetime import UTC, datetime, timedelta
 from functools import partial
 from typing import TYPE_CHECKING, Any, Final
 
@@ -25,8 +24,6 @@ from rke2_acceptance.cluster.queries.findings import (
     combine_findings,
 )
 from rke2_acceptance.cluster.queries.identities import identify
-from rke2_acceptance.cluster.queries.kube.namespaces import Namespaces
-from rke2_acceptance.cluster.queries.query import run_query
 from rke2_acceptance.cluster.queries.requests import HostCommand, NoResponse, StreamCommand
 from rke2_acceptance.cluster.queries.results import (
     Unknown,
@@ -50,10 +47,11 @@ from rke2_acceptance.components.cilium.connectivity_history import (
     check_no_new_log_errors,
     check_no_new_restarts,
 )
-from rke2_acceptance.components.nodes.startup import Startup
+from rke2_acceptance.components.cilium.connectivity_start import (
+    require_cli_with_cis_support,
+    require_no_other_test,
+)
 from rke2_acceptance.components.pods.system_components import CILIUM_TEST_NAMESPACE_PREFIX
-from rke2_acceptance.components.preconditions.bastion import query_tool_version
-from rke2_acceptance.drills.placeholders import make_placeholder
 from rke2_acceptance.drills.sandbox.dry_run import DryRunSandbox
 
 if TYPE_CHECKING:
@@ -64,7 +62,6 @@ if TYPE_CHECKING:
 
 _MAX_FAILED_ACTIONS: Final = 50
 _MAX_LINE_LENGTH: Final = 300
-_MIN_AGE_OF_FINISHED_TEST: Final = timedelta(hours=3)
 
 _ANSI_ESCAPE = re.compile(r"\x1b(?:\[[0-?]*[ -/]*[@-~]|[@-_])")
 _NAMESPACE = r"\[(?P<space>[^\]\s]+)\] ?"
@@ -96,6 +93,8 @@ _UNRECOGNIZED_FAILURE = re.compile(rf"❌ ?(?:{_NAMESPACE})?\d+\S* tests? failed
 _REPORT_HEADING = re.compile(r"📋 Test Report(?: \[(?P<space>[^\]]+)\])?")
 _SINGLE_NODE = re.compile(r"\u2139\ufe0f? +Single-node environment detected")
 _FAILED_TEST = re.compile(r"Test \[(?P<name>[^\]]+)\]:")
+_STEP_PREFIXES: Final = ("[=]", "[-]", "[.]")
+_FAILED_HOST_PROBE = re.compile(r"\.host\.(?:primary-address|secondary-addresses)")
 _FAILED_ACTION = re.compile(r"(?:❌|🟥) (?P<what>\S.*)")
 
 TEST_COMMAND: Final = "cilium connectivity test"
@@ -130,9 +129,6 @@ _OTHER_NODE_POD: Final = "/echo-other-node-"
 
 _EARLIER_EVENTS: Final = {LOG_TEST: "restarts or log lines", DROP_TEST: "dropped packets"}
 """The tests that also count what happened before they started, and what they count."""
-
-_CLI_VERSIONS_WITHOUT_CIS_SUPPORT: Final = frozenset({"0.18.9", "0.19.0", "0.19.1", "0.19.2"})
-"""These do not apply `--namespace-labels` to cilium-test-ccnp1 and cilium-test-ccnp2."""
 
 _MAX_LISTED_NAMES = 5
 _build_finding = partial(Finding, hint=Hint("the whole output is in the evidence"))
@@ -181,6 +177,9 @@ class ConnectivityReport:
     single_node: bool = False  # tests that need two nodes were skipped
     warnings: dict[str, None] = field(default_factory=dict)  # used as an ordered set
     last_line: str = ""
+    # The last warning of the step that ran last, and the number of that step's warnings.
+    last_warning: str = ""
+    warning_count: int = 0
     unparsed_failures: int = 0  # failure reports whose counts could not be parsed
     history_failures: list[ReportedFailure] = field(default_factory=list)
     # The failed tests that were evaluated again for only the time of this run, and if they passed.
@@ -259,6 +258,8 @@ class ConnectivityParser:
 
     def _parse_progress_line(self, text: str, report: ConnectivityReport) -> None:
         """Update `report` and `progress` from a line that is printed while the tests run."""
+        if text.startswith(_STEP_PREFIXES):
+            report.warning_count = 0
         if match := _TEST.fullmatch(text):
             report.tests = tuple(dict.fromkeys([*report.tests, match["name"]]))
             self._in_report = False
@@ -278,6 +279,8 @@ class ConnectivityParser:
             report.single_node = True
         elif text.startswith("⚠"):
             report.warnings[shorten(text, _MAX_LINE_LENGTH)] = None
+            report.last_warning = text[1:].lstrip("\ufe0f ")
+            report.warning_count += 1
         elif not report.tests and text.startswith(("✨", "⌛", "🔭", "🔥")):
             self.progress = shorten(text[1:].lstrip("\ufe0f "), _MAX_LINE_LENGTH)
 
@@ -312,8 +315,8 @@ def run_connectivity_test(sandbox: Sandbox, follow: StreamCommand) -> Connectivi
     parser = ConnectivityParser()
     step = f"run {TEST_COMMAND}"
     if sandbox.cluster.cis_profile:
-        _require_cli_with_cis_support(sandbox)
-    old_namespaces = _require_no_other_test(sandbox)
+        require_cli_with_cis_support(sandbox)
+    old_namespaces = require_no_other_test(sandbox)
     history = CiliumHistory(sandbox.cluster, sandbox.client)
     before = value_or_unknown(history.state)
     sandbox.adopt_namespaces(TEST_COMMAND, TEST_NAMESPACE_PREFIX, within=request.limit)
@@ -338,58 +341,6 @@ def run_connectivity_test(sandbox: Sandbox, follow: StreamCommand) -> Connectivi
         with sandbox.planner.only_if(f"{LOG_TEST} fails without quoting a log line"):
             history.read_logs_since(require_known(before))
     return discount_earlier_events(report, before, after, history)
-
-
-def _require_no_other_test(sandbox: Sandbox) -> tuple[str, ...]:
-    """Return the namespaces that a finished test has left, which the CLI will use again.
-
-    Raises:
-        InconclusiveError: Another test may be running, or its policies would fail this one.
-    """
-    cluster = sandbox.cluster
-    existing = Namespaces(cluster, sandbox.client).all_namespaces.refresh()
-    namespaces = [item for item in existing if item.name.startswith(TEST_NAMESPACE_PREFIX)]
-    names = tuple(namespace.name for namespace in namespaces)
-    history = CiliumHistory(cluster, sandbox.client)
-    if isinstance(sandbox, DryRunSandbox):
-        with sandbox.planner.only_if(f"there is an old namespace {TEST_NAMESPACE_PREFIX}*"):
-            history.has_policies([make_placeholder("namespace")])
-    cutoff = datetime.now(UTC) - _MIN_AGE_OF_FINISHED_TEST
-    are_old = all(
-        item.created and item.created < cutoff and not item.terminating for item in namespaces
-    )
-    if not names or (are_old and value_or_unknown(lambda: history.has_policies(names)) is False):
-        return names
-    message = "not started: another connectivity test is running, or left its policies behind"
-    details = [f"{excerpt(name)} already exists" for name in names]
-    hint = Fix(f"if none is running: kubectl delete namespace {' '.join(names)}")
-    raise InconclusiveError(Finding(message, details=details, hint=hint, cause=message))
-
-
-def _require_cli_with_cis_support(sandbox: Sandbox) -> None:
-    """Raise `InconclusiveError` if RKE2's CIS profile would reject pods of this CLI's test."""
-    cluster = sandbox.cluster
-    host = cluster.admin_host
-    cilium = commands.get_tool_path(cluster, "cilium")
-    command = f"timeout {cluster.limits.connect:g} {cilium} version --client"
-    tool = run_query(sandbox.client, query_tool_version(cluster, host, "cilium-cli", command))
-    startup = Startup(cluster, sandbox.client)
-    settings = value_or_unknown(lambda: startup.settings(cluster.api_servers[0]))
-    # A configuration of the operator's own may exempt the test's namespaces.
-    if isinstance(settings, Unknown) or settings.values.get("pod-security-admission-config-file"):
-        return
-    if str(tool.version).removeprefix("v") in _CLI_VERSIONS_WITHOUT_CIS_SUPPORT:
-        raise InconclusiveError(
-            Finding(
-                f"not started: cilium-cli {tool.version} cannot pass under the CIS profile",
-                where=host,
-                expected="expected v0.19.3 or newer",
-                details=["Pod Security rejects its pods in the namespaces cilium-test-ccnp*"],
-                hint=Fix(
-                    "install cilium-cli v0.19.3 or newer, and update any pin under `versions:`"
-                ),
-            )
-        )
 
 
 def discount_earlier_events(
@@ -484,6 +435,16 @@ def _describe_missing_report(report: ConnectivityReport) -> Finding:
     newest = f", the last one {excerpt(report.tests[-1])}" if report.tests else ""
     details = [f"{len(report.tests)} tests had started{newest}", _describe_last_line(report)]
     hint = Hint("find out what hangs, or raise the limit `connectivity_test`")
+    is_stopped = report.rc in {TIMEOUT_STATUS, KILLED_STATUS}
+    if is_stopped and report.tests and report.warning_count > 1:
+        # The CLI retries some steps without a limit, and its last lines are only about its end.
+        details[-1] = (
+            f"its last step warned {report.warning_count} times: {excerpt(report.last_warning)}"
+        )
+        hint = Hint("correct what that warning reports, because more time would not help")
+        if _FAILED_HOST_PROBE.search(report.last_warning):
+            advice = "If a firewall is between the nodes, allow ICMP and TCP 4240."
+            hint = Fix(advice, Effect.HARMLESS)
     if report.rc == TIMEOUT_STATUS:
         problem = "timed out"
     elif report.rc == KILLED_STATUS:

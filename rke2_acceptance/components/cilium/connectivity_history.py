@@ -68,9 +68,11 @@ _POLICY_PATHS: Final = (
     "/apis/cilium.io/v2/namespaces/{}/ciliumnetworkpolicies",
 )
 
-# The agent writes RFC 3339, and Envoy writes `[2026-08-30 03:37:00.123]` in UTC.
+# The agent writes RFC 3339. Envoy writes `[2026-08-30 03:37:00.123]`, and both Go's own logger and
+# the nginx of Hubble UI write `2026/08/30 03:37:00`. A container's local time is UTC.
 _TIMESTAMP = re.compile(
-    r'(?:^\[?|\btime="?)(\d{4}-\d\d-\d\d[T ]\d\d:\d\d:\d\d(?:\.\d+)?(?:Z|[+-]\d\d:\d\d)?)'
+    r'(?:^\[?|\btime="?|"time": ?")'
+    r"(\d{4}[-/]\d\d[-/]\d\d[T ]\d\d:\d\d:\d\d(?:\.\d+)?(?:Z|[+-]\d\d:\d\d)?)"
 )
 _LOG_LINE = re.compile(r"\(\d+ occurrences\)$|\blevel=\w")
 _ENVOY_ERROR = re.compile(r"\[(?:error|critical)\]")
@@ -310,7 +312,7 @@ def _is_older(line: str, start: datetime) -> bool:
     """Return whether a log line has a timestamp before `start`."""
     match = _TIMESTAMP.search(line)
     try:
-        time = datetime.fromisoformat(match[1] if match else "")
+        time = datetime.fromisoformat(match[1].replace("/", "-") if match else "")
     except ValueError:
         return False
     return time.replace(tzinfo=time.tzinfo or UTC) < start

@@ -6,7 +6,7 @@ tunnel. A reply from the node's own address has not.
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from datetime import datetime
 from typing import TYPE_CHECKING, Final
 
@@ -112,10 +112,15 @@ class EndpointProbe:
 
 @dataclass(frozen=True, slots=True)
 class AgentHealth:
-    """The node that an agent reports as its own, and its probes of all nodes including that one."""
+    """The node that an agent reports as its own, and its probes of all nodes including that one.
+
+    Attributes:
+        host_failures: The error of each protocol that does not reach a node's own addresses.
+    """
 
     local_node: str
     nodes: dict[str, EndpointProbe]
+    host_failures: dict[str, dict[str, str]] = field(default_factory=dict)
 
 
 class _HealthReport(JsonModel, frozen=True):
@@ -132,9 +137,11 @@ def parse_agent_health(text: str) -> AgentHealth:
     """Parse the output of `cilium-health status -o json`."""
     report = as_json(_HealthReport)(text)
     nodes = require_unique(report.nodes or [], "a node", _parse_node_name)
+    host_failures = {_parse_node_name(node): _parse_host_failures(node) for node in nodes}
     return AgentHealth(
         _parse_node_name(report.local),
         {_parse_node_name(node): _parse_endpoint_probe(node) for node in nodes},
+        {name: failures for name, failures in host_failures.items() if failures},
     )
 
 
@@ -162,6 +169,18 @@ def _parse_endpoint_probe(row: json_models.JsonObject) -> EndpointProbe:
     return EndpointProbe(
         convert_json(path.get("ip", ""), str), tuple(failed), tuple(pending), probed_at
     )
+
+
+def _parse_host_failures(row: json_models.JsonObject) -> dict[str, str]:
+    """Return the error of each protocol whose probe of one of the node's own addresses failed."""
+    host = _get_object(row, "host")
+    secondary = convert_json(host.get("secondary-addresses") or [], list[json_models.JsonObject])
+    failures: dict[str, str] = {}
+    for path in (_get_object(host, "primary-address"), *secondary):
+        for protocol in _PROBE_PROTOCOLS:
+            if status := convert_json(_get_object(path, protocol), _Probe).status:
+                failures.setdefault(protocol, status)
+    return failures
 
 
 def _get_object(parent: json_models.JsonObject, key: str) -> json_models.JsonObject:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections import Counter
 from contextlib import suppress
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from functools import partial
 from itertools import islice, product
 from math import ceil
@@ -22,18 +22,29 @@ from rke2_acceptance.cluster.queries.findings import (
     Level,
     Wait,
     combine_findings,
+    format_findings,
 )
 from rke2_acceptance.cluster.queries.host.tcp import Ports, TcpResult
 from rke2_acceptance.cluster.queries.kube import objects
+from rke2_acceptance.cluster.queries.kube.custom_resources import CiliumNodeObject
 from rke2_acceptance.cluster.queries.kube.nodes import build_node_list_request, parse_nodes
 from rke2_acceptance.cluster.queries.kube.pods import parse_pods
+from rke2_acceptance.cluster.queries.polling import remember_last_poll
 from rke2_acceptance.cluster.queries.query import Observer, Query, Uncached, or_unknown, query
-from rke2_acceptance.cluster.queries.results import Unknown, excerpt, value_or_unknown
+from rke2_acceptance.cluster.queries.results import (
+    Unknown,
+    excerpt,
+    require_known,
+    value_or_unknown,
+)
+from rke2_acceptance.cluster.queries.subjects import Kind, Subject
 from rke2_acceptance.common.findings.causes import Cause
-from rke2_acceptance.common.findings.repairs import Effect
-from rke2_acceptance.common.messages.text import format_first_names
+from rke2_acceptance.common.findings.repairs import Effect, Premise
+from rke2_acceptance.common.findings.verdicts import InconclusiveError
+from rke2_acceptance.common.messages.text import format_first_names, sanitize
 from rke2_acceptance.components.cilium.agents import SHOW_CILIUM_CONFIG, list_joined_nodes
 from rke2_acceptance.components.cilium.health import AgentHealth, EndpointProbe, query_agent_health
+from rke2_acceptance.components.cilium.node_addresses import describe_wrong_addresses
 from rke2_acceptance.components.cilium.release import (
     build_cilium_config_request,
     parse_cilium_config,
@@ -50,13 +61,21 @@ if TYPE_CHECKING:
 
 HUBBLE_PORT: Final = 4244
 """The TCP port on which hubble-relay fetches flows from the agents."""
+CHECK_NATIVE_ROUTES: Final = Fix(
+    "check that each node has a route to the other nodes' pod ranges. Cilium adds such a native "
+    "route itself only to a node in the same subnet.",
+    Effect.HARMLESS,
+    premise=Premise.NATIVE_ROUTING,
+)
 _MAX_LISTED_NODES: Final = 6
+_MAX_NAME_LENGTH: Final = 253
 _MAX_TUNNEL_SOURCES: Final = 16
 """Each agent reports on every node, so reading all agents costs the square of their number."""
 _FIRST_PROBE_TIMEOUT_FACTOR: Final = 2
 """A new node's first result can take two intervals, and an interval is 154 s with six nodes."""
 _VXLAN_PORT: Final = 8472
 _GENEVE_PORT: Final = 6081
+_HOST_PROBES: Final = {"icmp": "ICMP", "http": "TCP 4240"}
 _AGENT_CAUSES: Final = (Cause.CILIUM_AGENT.on(), "E.3 {node}")
 _ENABLE_HEALTH_CHECKING: Final = Fix(
     "Only these probes test the tunnel. Set `endpointHealthChecking.enabled: true` in Cilium's "
@@ -80,9 +99,10 @@ class CiliumLan(Observer):
     def _probe_nodes(self, max_sources: int) -> Query[LanConnectivity]:
         """Test every joined node from at most this many, which are spread over the inventory."""
         cluster = self.cluster
-        node_list, pods = yield (
+        node_list, pods, cilium_nodes = yield (
             build_node_list_request(cluster),
             objects.build_list_request(cluster, "/api/v1/pods"),
+            or_unknown(objects.query_list(cluster, CiliumNodeObject)),
         )
 
         def find_agent_pods() -> dict[Node, list[str]]:
@@ -115,11 +135,16 @@ class CiliumLan(Observer):
         }
         reports = {name: health for name, (_, health) in results.items()}
         other_nodes = tuple(node.name for node in agents if node.name not in reports)
-        return LanConnectivity(ports, reports, other_nodes)
+        wrong_addresses = value_or_unknown(
+            lambda: describe_wrong_addresses(
+                require_known(cilium_nodes), objects.parse_response(node_list, parse_nodes).nodes
+            )
+        )
+        return LanConnectivity(ports, reports, other_nodes, wrong_addresses)
 
     @query
     def tunnel(self) -> Query[TunnelResult]:
-        """Return the tunnel's UDP port and the agents' probes, or None with native routing."""
+        """Return the tunnel's UDP port, which is None with native routing, and the probes."""
         without_hubble = replace(self.cluster, parts=self.cluster.parts - {Part.HUBBLE})
         response, lan = yield (
             build_cilium_config_request(self.cluster),
@@ -129,7 +154,7 @@ class CiliumLan(Observer):
         if isinstance(config, Unknown):
             return config
         if config.get("routing-mode") == "native" or config.get("tunnel") == "disabled":
-            return None
+            return None if isinstance(lan, Unknown) else (None, lan)
         port = _GENEVE_PORT if config.get("tunnel-protocol") == "geneve" else _VXLAN_PORT
         with suppress(ValueError):
             port = int(config.get("tunnel-port", "")) or port
@@ -169,11 +194,13 @@ class LanConnectivity:
 
     Attributes:
         other_nodes: The registered nodes that were only the targets of tests.
+        wrong_addresses: A message for each node whose CiliumNode and Node differ in their address.
     """
 
     ports: HubblePortResults
     agents: dict[str, AgentHealth | Unknown]
     other_nodes: tuple[str, ...] = ()
+    wrong_addresses: dict[str, str] | Unknown = field(default_factory=dict)
 
     @property
     def nodes(self) -> tuple[str, ...]:
@@ -195,16 +222,16 @@ class LanConnectivity:
                 yield source, target, health.nodes.get(target)
 
 
-TunnelResult = tuple[int, LanConnectivity] | Unknown | None
-"""The tunnel's UDP port with the agents' probes, or None if Cilium uses no tunnel."""
+TunnelResult = tuple[int | None, LanConnectivity] | Unknown | None
+"""The tunnel's UDP port with the agents' probes.
+
+Without a tunnel the port is None, and so is the whole result if the probes could not be read.
+"""
 
 
 def check_lan_allows_cilium(lan: LanConnectivity, cluster: Cluster) -> Findings:
     """Return a finding for each node whose Hubble port or health endpoint is unreachable."""
-    return combine_findings(
-        (*_check_hubble_ports_open(lan), *_check_tunnels(lan)),
-        _list_inconclusive_reasons(lan, cluster),
-    )
+    return combine_findings(_list_failures(lan), _list_inconclusive_reasons(lan, cluster))
 
 
 def wait_for_agent_probes(
@@ -215,6 +242,7 @@ def wait_for_agent_probes(
     An agent probes every minute or two and reports its previous result until then. An agent that
     has just started has no results yet.
     """
+    sample = remember_last_poll(_require_witnesses(sample), _list_failures)
     last = _wait_for_first_probes(sample(), sample, wait, policy)
     description = "each agent reaches the endpoint of each other node"
 
@@ -236,12 +264,36 @@ def wait_for_agent_probes(
     return last
 
 
+def _require_witnesses(sample: Callable[[], LanConnectivity]) -> Callable[[], LanConnectivity]:
+    """Return `sample`, changed to be inconclusive if a failure only vanished with its reporter."""
+    previous: LanConnectivity | None = None
+
+    def observe() -> LanConnectivity:
+        nonlocal previous
+        latest = sample()
+        if previous and _has_failures(previous) and not _has_failures(latest):
+            earlier = _get_missing_results(previous)
+            missing = _get_missing_results(latest)
+            if reasons := [reason for key, reason in missing.items() if key not in earlier]:
+                raise InconclusiveError(format_findings(dict.fromkeys(reasons)))
+        previous = latest
+        return latest
+
+    return observe
+
+
+def _get_missing_results(lan: LanConnectivity) -> dict[object, str]:
+    """Return why each port or agent without a result has none, by its nodes."""
+    results = (*lan.ports.items(), *lan.agents.items())
+    return {key: result.reason for key, result in results if isinstance(result, Unknown)}
+
+
 def wait_for_tunnel_probes(
     sample: Callable[[], TunnelResult], wait: Wait, policy: WaitPolicy
 ) -> TunnelResult:
     """Return the state of the tunnel once every node has been probed, or the wait has timed out."""
     tunnel = sample()
-    if not isinstance(tunnel, tuple):
+    if not isinstance(tunnel, tuple) or tunnel[0] is None:
         return tunnel
     port, first = tunnel
 
@@ -280,6 +332,11 @@ def _wait_for_first_probes(
                 shared="first probes",
             )
     return lan
+
+
+def _list_failures(lan: LanConnectivity) -> Findings:
+    """Return the findings about Hubble's port and about the probes through the tunnel."""
+    return (*_check_hubble_ports_open(lan), *_check_tunnels(lan))
 
 
 def _has_failures(lan: LanConnectivity) -> bool:
@@ -334,32 +391,76 @@ def _check_hubble_ports_open(lan: LanConnectivity) -> Iterator[Finding]:
 
 
 def check_tunnel_in_use(tunnel: TunnelResult, cluster: Cluster) -> Findings:
-    """Return the nodes that the tunnel does not reach, or a warning if it cannot be tested.
+    """Return the nodes that the tunnel does not reach, or else warnings about the node LAN.
 
     Raises:
         InconclusiveError: No probe has failed, but one has no result yet.
     """
     if tunnel is None or len(cluster.nodes) == 1:
         return ()
-    findings: Findings = ()
+    warnings: Findings = ()
     if isinstance(tunnel, Unknown):
         reason = tunnel.reason
     else:
         port, lan = tunnel
-        findings = combine_findings(_check_tunnels(lan, port), _list_pending_probes(lan))
+        warnings = tuple(list_lan_warnings(lan))
+        if port is None:
+            return warnings
+        if findings := combine_findings(_check_tunnels(lan, port), _list_pending_probes(lan)):
+            return findings
         reason = next(_list_inconclusive_reasons(lan, cluster), "")
-    if findings or not reason:
-        return findings
+    if not reason:
+        return warnings
     brief = Finding(reason).copy_with(hint=NO_HINT)
-    return (Finding(f"the tunnel was not checked between all nodes: {brief}", level=Level.WARN),)
+    message = f"the tunnel was not checked between all nodes: {brief}"
+    return (*warnings, Finding(message, level=Level.WARN))
+
+
+def list_lan_warnings(lan: LanConnectivity) -> Iterator[Finding]:
+    """Yield a warning for each fault that does not keep pods from reaching each other now."""
+    if isinstance(lan.wrong_addresses, Unknown):
+        brief = Finding(lan.wrong_addresses.reason).copy_with(hint=NO_HINT)
+        yield Finding(f"the CiliumNodes' addresses were not checked: {brief}", level=Level.WARN)
+    else:
+        for node, message in lan.wrong_addresses.items():
+            name = sanitize(node, _MAX_NAME_LENGTH)
+            hint = Diagnose("kubectl get ciliumnodes")
+            yield Finding(message, where=name, hint=hint, level=Level.WARN)
+    yield from _check_host_probes(lan)
+
+
+def _check_host_probes(lan: LanConnectivity) -> Iterator[Finding]:
+    """Yield one warning if an agent's probes do not reach a node's own address.
+
+    The test `health` of `cilium connectivity test` repeats these probes until they all succeed.
+    """
+    failures = [
+        (source, sanitize(target, _MAX_NAME_LENGTH), protocol)
+        for source, health in lan.agents.items()
+        if not isinstance(health, Unknown)
+        for target, errors in health.host_failures.items()
+        for protocol in errors
+    ]
+    if not failures:
+        return
+    sources, targets, protocols = map(dict.fromkeys, zip(*failures, strict=True))
+    traffic = " and ".join(name for key, name in _HOST_PROBES.items() if key in protocols)
+    yield Finding(
+        f"Cilium's probes with {traffic} do not reach "
+        f"{format_first_names(targets, _MAX_LISTED_NODES)} from "
+        f"{format_first_names(sources, _MAX_LISTED_NODES)}, so `cilium connectivity test` would "
+        "hang until its timeout",
+        hint=Fix(f"if a firewall is between the nodes, allow {traffic}", Effect.HARMLESS),
+        level=Level.WARN,
+    )
 
 
 def list_tunnel_sources(tunnel: TunnelResult) -> list[str]:
     """Return the nodes whose agents have reported their probes of the tunnel."""
     if tunnel is None or isinstance(tunnel, Unknown):
         return []
-    _, lan = tunnel
-    return lan.reporting_nodes
+    port, lan = tunnel
+    return [] if port is None else lan.reporting_nodes
 
 
 def _check_tunnels(lan: LanConnectivity, port: int = _VXLAN_PORT) -> Iterator[Finding]:
@@ -368,6 +469,12 @@ def _check_tunnels(lan: LanConnectivity, port: int = _VXLAN_PORT) -> Iterator[Fi
     for source, target, probe in lan.iter_probes():
         if probe and probe.failed:
             failed.setdefault(target, {})[source] = probe
+    wrong_addresses = {} if isinstance(lan.wrong_addresses, Unknown) else lan.wrong_addresses
+    allow_tunnel = Fix(
+        f"allow UDP {port} in both directions, if a firewall is between the nodes.",
+        Effect.HARMLESS,
+        premise=Premise.TUNNEL,
+    )
     isolated = {name for name, sources in failed.items() if lan.agents.keys() <= {name, *sources}}
     for target, sources in failed.items():
         # A node that is cut off reaches no other node either, which is no fault of theirs.
@@ -380,6 +487,10 @@ def _check_tunnels(lan: LanConnectivity, port: int = _VXLAN_PORT) -> Iterator[Fi
             + (f" at {first.probed_at:%H:%M:%S}Z" if first.probed_at else "")
         ]
         details += [f"{protocol}: {excerpt(error)}" for protocol, error in first.failed]
+        repairs = [allow_tunnel, CHECK_NATIVE_ROUTES]
+        if target in wrong_addresses:
+            details.insert(0, wrong_addresses[target])
+            repairs.insert(0, get_repair("H25.node-address"))
         yield Finding(
             message,
             where=target,
@@ -389,9 +500,10 @@ def _check_tunnels(lan: LanConnectivity, port: int = _VXLAN_PORT) -> Iterator[Fi
                 for source, probe in sources.items()
                 for protocol, _ in probe.failed
             ],
-            hint=Fix(f"Allow UDP {port} between the nodes, in both directions.", Effect.HARMLESS),
+            fix=repairs,
             symptom_of=_AGENT_CAUSES,
             may_be_effect=True,
+            subjects=[Subject(Kind.COMPONENT, "cilium-agent", target)],
         ).copy_with(shows=Cause.TUNNEL_BLOCKED)
 
 

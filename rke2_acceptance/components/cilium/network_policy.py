@@ -18,6 +18,7 @@ from rke2_acceptance.cluster.queries.findings import Diagnose, Finding, Findings
 from rke2_acceptance.cluster.queries.identities import identify
 from rke2_acceptance.cluster.queries.kube.pod_exec import ExecOutput, ExecTarget, read_exec_output
 from rke2_acceptance.cluster.queries.ownership import format_run_scoped_name
+from rke2_acceptance.cluster.queries.polling import remember_last_poll
 from rke2_acceptance.cluster.queries.query import Observer, Query, query
 from rke2_acceptance.cluster.queries.results import excerpt
 from rke2_acceptance.common.findings.causes import Cause
@@ -127,10 +128,14 @@ class NetworkPolicyScenario:
         sandbox = self._sandbox
         policy = format_run_scoped_name("default-deny", sandbox.run)
         sandbox.create(manifests.build_default_deny_policy(sandbox.namespace, policy, sandbox.run))
+
+        def check(attempt: WgetAttempt) -> Findings:
+            return check_probe_times_out(attempt, self._web.pod, sandbox.cluster.network.cni)
+
         denied = self._probe_until(
-            lambda attempt: attempt.reachability != Reachability.REACHED, "is dropped"
+            lambda attempt: attempt.reachability != Reachability.REACHED, "is dropped", check
         )
-        return check_probe_times_out(denied, self._web.pod, sandbox.cluster.network.cni)
+        return check(denied)
 
     def require_server_still_ready(self) -> None:
         """Raise `InconclusiveError` unless the server is Ready, so that it caused no timeout."""
@@ -153,13 +158,16 @@ class NetworkPolicyScenario:
         ]
 
     def _probe_until(
-        self, condition: Callable[[WgetAttempt], bool], description: str
+        self,
+        condition: Callable[[WgetAttempt], bool],
+        description: str,
+        check: Callable[[WgetAttempt], Findings] = lambda _: (),
     ) -> WgetAttempt:
         """Repeat the probe until `condition` is true or time runs out, and return the last try."""
         sandbox = self._sandbox
         probe = _WebProbe(sandbox.cluster, sandbox.client)
         return sandbox.poll_last_result(
-            lambda: probe.attempt.refresh(self._probe, self._web.pod),
+            remember_last_poll(lambda: probe.attempt.refresh(self._probe, self._web.pod), check),
             condition,
             within=sandbox.cluster.limits.trial_settles,
             description=f"the probe {description}",

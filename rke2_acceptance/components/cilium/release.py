@@ -391,7 +391,9 @@ def _check_helm_release(installation: CiliumInstallation, cluster: Cluster) -> I
             yield Finding(
                 f"{name} has chart {excerpt(release.chart)}",
                 expected=f"expected {RELEASE_NAME}-{pinned} (versions.{RELEASE_NAME})",
-                hint=format_pin_hint("install that chart", RELEASE_NAME, version),
+                hint=format_pin_hint(
+                    "install that chart", RELEASE_NAME, version, phases="phases E and D2"
+                ),
                 cause=PIN_CAUSE,
                 code=FindingCode.VERSION_PIN,
             )

@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 from rke2_acceptance.components.etcd.etcdctl import format_endpoint_option
+from rke2_acceptance.components.etcd.majority import count_quorum
 from rke2_acceptance.components.nodes.listeners import ETCD_CLIENT_PORT, Listeners
 
 if TYPE_CHECKING:
@@ -17,6 +18,7 @@ if TYPE_CHECKING:
 _SOCKET: Final = "unix:///run/k3s/containerd/containerd.sock"
 _CONTAINER: Final = "--name '^etcd$' --label io.kubernetes.pod.namespace=kube-system"
 _TIMEOUT: Final = "--command-timeout=5m"
+_DEAD_MEMBER: Final = '"An etcd member is dead for good" in docs/troubleshooting.md'
 
 
 def format_size(size: float) -> str:
@@ -53,12 +55,25 @@ def list_reclaim_steps(
     cluster = installation.cluster
     # A server whose etcd is full can crash-loop when it starts, and containerd stops with it.
     yield "Do not restart RKE2 while etcd is full. Stop at the first step that fails."
-    if len(members) < len(cluster.etcd_nodes) or not any(member.is_leader for member in members):
+    responding = {member.node for member in members}
+    missing = ", ".join(node.name for node in cluster.etcd_nodes if node.name not in responding)
+    votes = sum(member.has_leader and not member.is_learner for member in members)
+    has_leader = any(member.is_leader for member in members)
+    has_quorum = has_leader and votes >= count_quorum(min_voters=len(cluster.etcd_nodes))
+    # Under the alarm, no server can be replaced, and a pause of etcd costs no write.
+    if not has_leader or (missing and not (disarm and has_quorum)):
         yield (
             "Defragmenting blocks a member, which is not safe until every member responds and one "
-            "is the leader. Fix that first (H8, H10), then run this check again for the commands."
+            "is the leader. Fix that first (H8, H10), then run this check again for the commands. "
+            f"If a server is gone for good, see {_DEAD_MEMBER}."
         )
         return
+    if missing:
+        yield f"If you can bring back {missing}, do that first, and run this check again."
+        yield (
+            f"Go on without {missing} only if it is gone for good, and keep it off. The "
+            "Kubernetes API may then not respond while a member is being defragmented."
+        )
     if any(
         100 * member.in_use >= cluster.limits.etcd_quota_percent * member.quota
         for member in members
@@ -68,6 +83,16 @@ def list_reclaim_steps(
             "compaction frees old revisions. If they are still near it afterwards, delete data "
             "that you no longer need, or raise quota-backend-bytes under etcd-arg on every server."
         )
+    yield from _list_commands(installation, members, disarm=disarm, is_complete=not missing)
+    if missing:
+        yield f"Then replace {missing}: see {_DEAD_MEMBER}."
+
+
+def _list_commands(
+    installation: Installation, members: Sequence[MemberState], *, disarm: bool, is_complete: bool
+) -> Iterator[str]:
+    """Yield the commands for these members, which are all of etcd's if `is_complete`."""
+    cluster = installation.cluster
     ordered = sorted(members, key=lambda member: member.is_leader)
     data_dirs = {
         member.node: installation.get_data_dir(cluster.node(member.node)) for member in ordered
@@ -95,11 +120,16 @@ def list_reclaim_steps(
 
     # `endpoint health` fails for as long as an alarm is active.
     verify = "endpoint status --cluster -w table" if disarm else "endpoint health --cluster"
-    yield (
-        "Defragment one member at a time, the leader last. All members must respond in between."
-        if members[1:]
-        else "Defragment the only member. The Kubernetes API does not respond in the meantime."
-    )
+    if not is_complete:
+        # With `--cluster`, etcdctl fails because of the member that is gone.
+        verify = "endpoint status -w table"
+        yield "Defragment one member at a time, the leader last. Each must respond again in turn."
+    elif members[1:]:
+        yield (
+            "Defragment one member at a time, the leader last. All members must respond in between."
+        )
+    else:
+        yield "Defragment the only member. The Kubernetes API does not respond in the meantime."
     for name, command in commands.items():
         yield f"on {name}: {command} {_TIMEOUT} defrag"
         yield f"on {name}: {command} {verify}"
@@ -107,4 +137,4 @@ def list_reclaim_steps(
     if disarm:
         yield "Disarm the alarm only if DB SIZE is under the quota on every member."
         yield f"on {first}: {etcdctl} alarm disarm"
-        yield f"on {first}: {etcdctl} endpoint health --cluster"
+        yield f"on {first}: {etcdctl} endpoint health{' --cluster' if is_complete else ''}"

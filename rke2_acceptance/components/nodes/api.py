@@ -24,6 +24,7 @@ from rke2_acceptance.cluster.queries.results import ParseError, parse_stdout, re
 from rke2_acceptance.common.findings.repairs import Effect
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.common.messages.text import sanitize
+from rke2_acceptance.components.nodes.role_steps import APPLY_THE_ROLE
 
 if TYPE_CHECKING:
     from rke2_acceptance.cluster.inventory.cluster import Cluster, Node
@@ -215,17 +216,19 @@ def _build_certificate_finding(readyz: Readyz, cluster: Cluster | None) -> Findi
     address = readyz.address
     if cluster is None or cluster.has(Part.RUNBOOK_SITE):
         step = (
-            f"Add {address} to `tls-san` in the rke2-server role's variables, and apply the role "
-            "again. Do not edit the host by hand. Nothing has to be wiped."
+            f"Add {address} to `tls-san` in the rke2-server role's variables. Do not edit the host "
+            "by hand. Nothing has to be wiped."
         )
+        fix = [Fix(step, Effect.HARMLESS), APPLY_THE_ROLE]
     else:
         step = (
             f"Add {address} to `tls-san` on every server. RKE2 renews the certificate when it is "
             "next restarted, which must be done on one server at a time."
         )
+        fix = [Fix(step, Effect.HARMLESS)]
     return Finding(
         f"the API's certificate is not valid for {address}, which `tls-san` must list",
         details=[str(readyz)],
         cause=f"the certificate lacks {address}",
-        hint=Fix(step, Effect.HARMLESS),
+        fix=fix,
     )

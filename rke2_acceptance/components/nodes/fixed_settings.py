@@ -17,6 +17,7 @@ from rke2_acceptance.cluster.queries.kube.services import Service
 from rke2_acceptance.cluster.queries.results import ParseError, excerpt
 from rke2_acceptance.common.findings.repairs import Effect
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
+from rke2_acceptance.components.nodes.role_steps import APPLY_THE_ROLE
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator, Mapping
@@ -203,18 +204,17 @@ def advise_on_fixed_setting(key: str, settings: FixedSettings) -> list[Fix]:
     if key not in settings.mismatches:
         advice = (
             f"`{key}` cannot be changed once a cluster has started, and this cluster's value could "
-            "not be read. If no server has ever started, correct the rke2-server role's variables "
-            "and apply it. Otherwise keep the value of the first start, and repeat this gate when "
-            "the API answers."
+            "not be read. If a server has ever started, keep the value of that start, and repeat "
+            "this gate when the API answers. If none has, correct the rke2-server role's variables."
         )
-        return [Fix(advice, Effect.STARTS)]
+        apply = Fix("Only in that last case, apply the role again.", Effect.APPLIES_ROLE)
+        return [Fix(advice, Effect.HARMLESS), apply]
     if not settings.mismatches[key]:
         advice = (
             f"The running cluster has the expected `{key}`, which cannot be changed, so only the "
-            "file is wrong. Before RKE2 restarts, correct the rke2-server role's variables and "
-            "apply it again, to one server at a time."
+            "file is wrong. Before RKE2 restarts, correct the rke2-server role's variables."
         )
-        return [Fix(advice, Effect.STARTS)]
+        return [Fix(advice, Effect.HARMLESS), APPLY_THE_ROLE]
     warning = "This cannot be changed in a started cluster, so do not apply another value to it."
     steps = [Fix(warning, Effect.HARMLESS)]
     if key != "cni":

@@ -15,7 +15,11 @@ def format_pin_line(component: str, version: str) -> str:
     return f"`{component}: {version if _VERSION.fullmatch(version) else 'VERSION'}`"
 
 
-def format_pin_hint(repair: str, component: str, version: str) -> Fix:
-    """Return the advice to repair the cluster, or else to pin the version that it runs."""
+def format_pin_hint(repair: str, component: str, version: str, *, phases: str = "") -> Fix:
+    """Return the advice to repair the cluster, or else to pin the version that it runs.
+
+    `phases` names those that test the component, whose verdicts do not lapse with its version.
+    """
     line = format_pin_line(component, version)
-    return Fix(f"{repair}, or set {line} in the inventory's `versions`")
+    recheck = f"; then run {phases} again, to test that version" if phases else ""
+    return Fix(f"{repair}, or set {line} in the inventory's `versions`{recheck}")

@@ -60,9 +60,10 @@ from rke2_acceptance.cluster.queries.results import (
     get_read_interval,
 )
 from rke2_acceptance.cluster.queries.subjects import Kind, Subject
+from rke2_acceptance.common.findings.repairs import Effect
 from rke2_acceptance.common.messages.incidentals import mask_counters
 from rke2_acceptance.common.messages.text import format_times, sanitize
-from rke2_acceptance.components.nodes.pins import PIN_CAUSE, format_pin_hint
+from rke2_acceptance.components.nodes.pins import PIN_CAUSE, format_pin_line
 
 if TYPE_CHECKING:
     from collections.abc import Container, Iterable, Iterator, Sequence
@@ -72,6 +73,8 @@ if TYPE_CHECKING:
     from rke2_acceptance.cluster.queries.host.clocks import Skew
     from rke2_acceptance.cluster.queries.kube.nodes import NodeList
 
+_NODE_COMPONENTS: Final = frozenset({"rke2", "kubernetes", "etcd"})
+"""The pinned components that are upgraded by replacing RKE2's programs and restarting it."""
 CILIUM_NOT_READY_TAINT: Final = "node.cilium.io/agent-not-ready"
 NOT_READY_TAINTS: Final = (
     CILIUM_NOT_READY_TAINT,
@@ -526,13 +529,21 @@ def check_version_matches_pin(
         f"{location} runs {component} {excerpt(running_version)}",
         f"the inventory pins {pinned}",
     )
+    line = format_pin_line(component, running_version)
+    pin = f"If this version is intended, set {line} in the inventory's `versions`."
     return (
         Finding(
             observed,
             expected=expected,
-            hint=format_pin_hint(
-                "finish the rollout without downgrading a server", component, running_version
-            ),
+            fix=[
+                Fix(pin, Effect.HARMLESS),
+                Fix(
+                    "Otherwise finish the rollout, without downgrading a server.",
+                    Effect.CONTINUES_ROLLOUT
+                    if component in _NODE_COMPONENTS
+                    else Effect.CHANGES_ETCD,
+                ),
+            ],
             cause=PIN_CAUSE,
             code=FindingCode.VERSION_PIN,
         ),

@@ -46,6 +46,7 @@ from rke2_acceptance.components.nodes.rke2_config import (
     CONFIG_PATH,
     RETAINED_CONFIG_KEYS,
 )
+from rke2_acceptance.components.nodes.role_steps import APPLY_THE_ROLE
 from rke2_acceptance.components.nodes.setting_keys import FORMS, ConfigValues, Form
 from rke2_acceptance.components.nodes.setting_values import describe_setting, reveal_value
 from rke2_acceptance.components.nodes.startup import Startup
@@ -57,8 +58,10 @@ if TYPE_CHECKING:
 
 T = TypeVar("T")
 _EXPECTED_CONFIG_DIRECTORY = FileStat(0o750, "root", "root", "directory")
-_CONFIG_HINT = Fix(
-    "compare with the cluster facts, re-run the rke2-server role; do not edit by hand"
+_CORRECT_THE_ROLE = Fix(
+    "Compare the rke2-server role's variables with the cluster facts, and correct them. Do not "
+    "edit the host by hand.",
+    Effect.HARMLESS,
 )
 _KEEP_SERVER_WARNING = "do not remove `server`: without it, a rebuilt host founds a second cluster"
 
@@ -258,11 +261,14 @@ def check_rke2_config(
     fixed = fixed or FixedSettings()
     if permanent := tuple(check_fixed_settings(fixed, cluster)):
         # The advice for any other finding is to apply the role, which must wait for this decision.
-        hint = Fix("Correct the other settings only after that.", Effect.HARMLESS)
+        steps = [Fix("Correct the other settings only after that.", Effect.HARMLESS)]
     else:
-        hint = _CONFIG_HINT
+        steps = [_CORRECT_THE_ROLE, APPLY_THE_ROLE]
     findings = {
-        settings.node: _check_node_config(settings, configuration, fixed, cluster)
+        settings.node: [
+            finding if finding.fix else finding.copy_with(diagnose=(), fix=tuple(steps))
+            for finding in map(Finding, _check_node_config(settings, configuration, fixed, cluster))
+        ]
         for settings in configuration.settings
     }
     unknown = [
@@ -273,7 +279,7 @@ def check_rke2_config(
     unknown += list_unknown_reasons(configuration.first_has_joined)
     return check_all(
         lambda: permanent,
-        lambda: configuration.applied.combine_node_findings(findings, unknown, hint),
+        lambda: configuration.applied.combine_node_findings(findings, unknown, NO_HINT),
     )
 
 

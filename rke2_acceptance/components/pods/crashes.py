@@ -13,30 +13,37 @@ from dataclasses import dataclass
 from datetime import timedelta
 from typing import TYPE_CHECKING, Final
 
+from rke2_acceptance.cluster.queries.assertions import collect_failures
 from rke2_acceptance.cluster.queries.findings import (
-    Diagnose,
     Finding,
     PermanentFinding,
     ProvisionalFinding,
     require_no_findings,
 )
-from rke2_acceptance.cluster.queries.host.clocks import Skew, build_clock_request, parse_skew
 from rke2_acceptance.cluster.queries.identities import identify_pod
 from rke2_acceptance.cluster.queries.kube import objects
 from rke2_acceptance.cluster.queries.kube.pod_model import PodObject
 from rke2_acceptance.cluster.queries.kube.pods import Pod, parse_pod
+from rke2_acceptance.cluster.queries.polling import WaitPolicy, check_eventually
 from rke2_acceptance.cluster.queries.query import Observer, Query, query
 from rke2_acceptance.cluster.queries.requests import KubeGet
 from rke2_acceptance.cluster.queries.subjects import Kind, Subject
+from rke2_acceptance.common.findings.verdicts import CheckFailedError
 from rke2_acceptance.common.messages.text import format_count, sanitize
+from rke2_acceptance.components.pods.restart_loops import (
+    NodeClocks,
+    count_restarts,
+    format_logs_hint,
+)
 from rke2_acceptance.components.pods.system_components import check_pods_ready
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Iterator, Sequence
     from datetime import datetime
 
-    from rke2_acceptance.cluster.queries.findings import Findings
+    from rke2_acceptance.cluster.queries.findings import Findings, Wait
     from rke2_acceptance.cluster.queries.kube.pods import Container
+    from rke2_acceptance.components.pods.restart_loops import WasDisrupted
 
 # This outlasts the 30 s after which many programs give up on a connection and exit.
 _MIN_UPTIME: Final = timedelta(seconds=45)
@@ -51,7 +58,7 @@ def watch_pods(pods: Sequence[Pod]) -> None:
 
 
 class _CrashedPods(Observer):
-    """Queries of the pods that have crashed before, and of their nodes' clocks."""
+    """Queries of the pods that have crashed before."""
 
     @query
     def current(self, pods: Sequence[Pod]) -> Query[list[tuple[Pod, datetime]]]:
@@ -70,13 +77,6 @@ class _CrashedPods(Observer):
             states.append((current or pod, result.at))
         return states
 
-    @query
-    def clock_skews(self, pods: Sequence[Pod]) -> Query[dict[str, Skew | None]]:
-        """Return the skew of each of the pods' nodes that the inventory lists."""
-        names = {pod.node for pod in pods} & {node.name for node in self.cluster.nodes}
-        results = yield {name: build_clock_request(self.cluster, name) for name in sorted(names)}
-        return {name: parse_skew(result) for name, result in results.items()}
-
 
 @dataclass(frozen=True, slots=True)
 class _WatchedContainer:
@@ -87,9 +87,13 @@ class _WatchedContainer:
 
 
 class CrashWatch:
-    """Follows, across a gate's polls, the containers that have just restarted after an error."""
+    """Follows, across a gate's polls, the containers that have just restarted after an error.
 
-    def __init__(self, observer: Observer, was_disrupted: Callable[[str, datetime], bool]) -> None:
+    Attributes:
+        pods: The pods that the latest attempt has added.
+    """
+
+    def __init__(self, observer: Observer, was_disrupted: WasDisrupted) -> None:
         """Create the watch of one gate.
 
         Args:
@@ -97,24 +101,62 @@ class CrashWatch:
             was_disrupted: Returns whether a drill affected a node at a time of the workstation.
         """
         self._queries = observer.observer_for(_CrashedPods)
+        self._clocks = observer.observer_for(NodeClocks)
         self._was_disrupted = was_disrupted
         self._watched: dict[tuple[str, str], _WatchedContainer] = {}
-        self._pods: list[Pod] = []
+        self._is_waiting = False
+        self.pods: list[Pod] = []
 
     @contextmanager
     def attempt(self) -> Iterator[None]:
         """Surround one attempt of a test. If it passes, check the pods that it has added."""
-        self._pods = []
+        self.pods = []
+        self._is_waiting = False
         token = _CURRENT_WATCH.set(self)
         try:
             yield
         finally:
             _CURRENT_WATCH.reset(token)
-        require_no_findings(self._check_uptime(self._pods))
+        findings = self._check_uptime(self.pods)
+        self._is_waiting = {type(finding) for finding in findings} == {ProvisionalFinding}
+        require_no_findings(findings)
+
+    @contextmanager
+    def outlast_timeout(
+        self, attempt: Callable[[], None], wait: Wait, description: str
+    ) -> Iterator[None]:
+        """Surround a gate's wait. If it times out while a container is watched, finish the watch.
+
+        Any other finding then fails the gate at once, because its own time is up.
+        """
+        try:
+            yield
+        except CheckFailedError:
+            if not self._is_waiting:
+                raise
+            require_no_findings(self._finish_waiting(attempt, wait, description))
+
+    def _finish_waiting(
+        self, attempt: Callable[[], None], wait: Wait, description: str
+    ) -> Findings:
+        """Repeat the attempt until no container is awaited, and return its last findings."""
+
+        def check() -> Findings:
+            findings = collect_failures(attempt)
+            return findings if self._is_waiting else tuple(map(PermanentFinding, findings))
+
+        interval = self._queries.cluster.limits.trial_poll
+        policy = WaitPolicy("", _MIN_UPTIME.seconds + interval, interval)
+        while True:
+            watched = len(self._watched)
+            findings = check_eventually(check, wait, policy, description)
+            # A container that has restarted in the meantime gets its full time too.
+            if not self._is_waiting or len(self._watched) == watched:
+                return findings
 
     def add(self, pods: Sequence[Pod]) -> None:
         """Add pods to this attempt, and fail if a watched container has exited again."""
-        self._pods += pods
+        self.pods += pods
         require_no_findings(self._check_no_further_exit(pods))
 
     def _check_no_further_exit(self, pods: Iterable[Pod]) -> Findings:
@@ -124,7 +166,7 @@ class CrashWatch:
             for pod in pods
             for container in pod.containers
             if (watched := self._watched.get((pod.uid, container.name)))
-            and (container.reason or _count_restarts(pod, container) > watched.restarts)
+            and (container.reason or count_restarts(pod, container) > watched.restarts)
         )
 
     def _check_uptime(self, pods: Iterable[Pod]) -> Findings:
@@ -132,29 +174,26 @@ class CrashWatch:
         crashed = [pod for pod in pods if _list_crashed_containers(pod)]
         if not crashed:
             return ()
-        skews = self._queries.clock_skews(crashed)
+        offsets = self._clocks.offsets(crashed)
         findings: Findings = ()
         # The gate's list may be from the start of its phase, which says nothing about the present.
         for pod, read_at in self._queries.current.refresh(crashed):
-            # A node whose clock cannot be read is taken to have the workstation's time.
-            skew = skews.get(pod.node) or Skew(0.0, 0.0)
             findings += (
                 self._check_no_further_exit([pod])
                 or check_pods_ready([pod], "a pod")
-                or tuple(self._check_pod(pod, read_at, skew))
+                or tuple(self._check_pod(pod, read_at, offsets.get(pod.node, timedelta())))
             )
         return findings
 
-    def _check_pod(self, pod: Pod, read_at: datetime, skew: Skew) -> Iterator[Finding]:
+    def _check_pod(self, pod: Pod, read_at: datetime, ahead: timedelta) -> Iterator[Finding]:
         """Yield a finding for each container that has not run long enough since it crashed."""
-        ahead = timedelta(seconds=skew.ahead)
         for container in _list_crashed_containers(pod):
             if container.started_at and read_at + ahead - container.started_at >= _MIN_UPTIME:
                 continue
             exited_at = container.last_exit and container.last_exit.finished_at
             if exited_at and self._was_disrupted(pod.node, exited_at - ahead):
                 continue
-            first_read = _WatchedContainer(_count_restarts(pod, container), read_at)
+            first_read = _WatchedContainer(count_restarts(pod, container), read_at)
             watched = self._watched.setdefault((pod.uid, container.name), first_read)
             # This ends the wait even if the start lies in the future, because a clock was set back.
             if read_at - watched.since < _MIN_UPTIME:
@@ -176,30 +215,21 @@ def _list_crashed_containers(pod: Pod) -> list[Container]:
     ]
 
 
-def _count_restarts(pod: Pod, container: Container) -> int:
-    """Return the container's restart count."""
-    return dict(pod.restart_counts)[container.name]
-
-
 def _build_finding(pod: Pod, container: Container, event: str) -> Finding:
     """Return the finding that a container does not stay up."""
     name = sanitize(container.name, _MAX_NAME_LENGTH)
     pod_name = sanitize(pod.name, _MAX_NAME_LENGTH)
-    namespace = sanitize(pod.namespace, _MAX_NAME_LENGTH)
     node = sanitize(pod.node, _MAX_NAME_LENGTH)
     detail = f"pod `{pod_name}` has {format_count(pod.restarts, 'restart')}"
     if end := container.last_exit:
         reason = sanitize(end.reason or "Error", _MAX_NAME_LENGTH)
         detail += f", and {name} last exited with status {end.exit_code} ({reason})"
-    # The plain log of a container that does not run is already that of its last attempt.
-    # The examination spells the command in the same way, so that a card shows it only once.
-    previous = "" if container.reason else " --previous"
     return Finding(
         f"container {name} on {node} {event}",
         where=node,
         expected=_EXPECTED,
         details=[detail],
-        hint=Diagnose(f"kubectl -n {namespace} logs{previous} -c {name} {pod_name}"),
+        hint=format_logs_hint(pod, container),
         identity=[f"container {container.name} of {identify_pod(pod)} does not stay up"],
         may_be_effect=True,
         subjects=[Subject(Kind.POD, str(pod))],

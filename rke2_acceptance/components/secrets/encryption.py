@@ -33,6 +33,7 @@ from rke2_acceptance.cluster.queries.kube.nodes import (
     build_kubectl_nodes_requests,
     parse_nodes,
 )
+from rke2_acceptance.cluster.queries.polling import remember_last_poll
 from rke2_acceptance.cluster.queries.query import Observer, Query, query
 from rke2_acceptance.cluster.queries.results import (
     ParseError,
@@ -225,19 +226,34 @@ def wait_for_encryption_status(
         return not any(map(_is_transient, encryption.statuses.values()))
 
     def poll() -> ClusterEncryption:
-        latest[:] = [get_status()]
-        return latest[0]
+        current = get_status()
+        results = (*current.statuses.values(), current.registered)
+        is_cut_off = all(isinstance(result, Unknown) for result in results) and is_settled(current)
+        if is_cut_off and any(map(_list_hash_mismatches, latest)):
+            reasons = dict.fromkeys(list_unknown_reasons(*results))
+            raise InconclusiveError(format_findings(reasons))
+        latest[:] = [current]
+        return current
 
     with suppress(AssertionError):
         description = "each server reports its encryption status"
         wait(
-            poll,
+            remember_last_poll(poll, _list_hash_mismatches),
             is_settled,
             within=limits.encryption_settles,
             every=limits.trial_poll,
             description=description,
         )
     return latest[0]
+
+
+def _list_hash_mismatches(encryption: ClusterEncryption) -> Findings:
+    """Return a finding for each server which reports that the servers' hashes differ."""
+    return tuple(
+        Finding(_HASH_MISMATCH, where=node)
+        for node, status in encryption.statuses.items()
+        if not isinstance(status, Unknown) and _is_transient(status)
+    )
 
 
 def _is_transient(status: EncryptionStatus | Unknown) -> bool:

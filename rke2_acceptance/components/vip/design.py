@@ -20,6 +20,7 @@ from rke2_acceptance.cluster.queries.host.units import format_unit_hint
 from rke2_acceptance.cluster.queries.requests import CommandResult
 from rke2_acceptance.cluster.queries.results import Unknown, excerpt, stderr_reason
 from rke2_acceptance.common.findings.causes import Cause
+from rke2_acceptance.common.findings.repairs import Effect
 from rke2_acceptance.common.messages.text import join_abbreviated, sanitize
 from rke2_acceptance.components.nodes.settings import require_setting
 from rke2_acceptance.components.vip.keepalived import (
@@ -67,7 +68,11 @@ _TAKEOVER_INTERVALS = 4
 _MAX_VALUE_LENGTH = 200
 _MAX_SCRIPT_LENGTH = 64 * 1024
 
-_DESIGN_HINT = Fix("compare with the runbook's keepalived design facts, re-run the keepalived role")
+_DESIGN_HINT = Fix(
+    "compare with the runbook's keepalived design facts, re-run the keepalived role",
+    Effect.STOPS,
+    Effect.STARTS,
+)
 _GENERAL_HINT = Fix("correct keepalived.conf or the inventory, so that they agree")
 
 
@@ -213,6 +218,11 @@ def _check_node_config(node_config: KeepalivedNodeConfig, cluster: Cluster) -> I
         for instance in config.instances
         if any(address.ip == vip for address in instance.addresses)
     ]
+    for instance in config.instances:
+        # `_check_vrrp_instance` checks the main addresses of the instance with the API's VIP.
+        addresses = () if instance in vip_instances else instance.addresses
+        others = [*(str(address.ip) for address in addresses), *instance.excluded_addresses]
+        yield from _check_addresses_free(instance.name, others, cluster)
     if len(vip_instances) != 1:
         yield Finding(
             f"{len(vip_instances)} vrrp_instance blocks name the VIP {vip}", expected="expected 1"
@@ -272,6 +282,18 @@ def _check_vrrp_instance(instance: VrrpInstance, node: Node, cluster: Cluster) -
             "nopreempt is set, so the VIP would not come back to the higher priority",
             level=Level.FAIL if must_reclaim else Level.WARN,
         )
+
+
+def _check_addresses_free(name: str, addresses: list[str], cluster: Cluster) -> Iterator[Finding]:
+    """Yield a finding for each address that the named instance would take from a host."""
+    hosts = _map_host_addresses(cluster)
+    for address in addresses:
+        if host := hosts.get(address):
+            yield Finding(
+                f"vrrp_instance {_format_value(name)} has {address}, which is the "
+                f"address of {host}",
+                expected="expected an address that no host has",
+            )
 
 
 def _map_host_addresses(cluster: Cluster) -> dict[str, str]:

@@ -115,6 +115,17 @@ class Keepalived(Observer):
             *(yield self.observer_for(Rke2).query_applied_servers(self._query_node_config))
         )
 
+    @query
+    def vip_instances(self, node: str) -> Query[list[str]]:
+        """Return the names of a server's VRRP instances that have the API's VIP."""
+        result = yield files.build_cat_request(self.cluster, node, KEEPALIVED_CONF)
+        config = yield from self._load_config(node, result)
+        return [
+            instance.name
+            for instance in (config.instances if config else ())
+            if any(address.ip == self.cluster.network.vip for address in instance.addresses)
+        ]
+
     def _query_node_config(self, node: str) -> Query[KeepalivedNodeConfig]:
         """Read one server's keepalived setup, and run its check script if that is safe."""
         conf, api, stat, text, getent, tested = yield build_keepalived_commands(self.cluster, node)

@@ -252,6 +252,8 @@ class VrrpInstance:
     peers: tuple[str, ...]
     addresses: tuple[IPv4Interface | IPv6Interface, ...]
     tracked: tuple[TrackedScript, ...]
+    # keepalived adds these too, but leaves them out of its adverts. They have no prefix length.
+    excluded_addresses: tuple[str, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)
@@ -332,6 +334,10 @@ def _parse_vrrp_instance(block: ConfigStatement, all_blocks: list[ConfigStatemen
         tracked=tuple(
             _parse_tracked_script(statement)
             for statement in _list_block_statements(body + group_body, "track_script")
+        ),
+        excluded_addresses=tuple(
+            statement.key.partition("/")[0]
+            for statement in _list_block_statements(body, "virtual_ipaddress_excluded")
         ),
     )
 

@@ -29,6 +29,7 @@ from rke2_acceptance.cluster.queries.kube.pod_exec import ExecTarget
 from rke2_acceptance.cluster.queries.kube.pod_logs import LogSource, list_log_sources
 from rke2_acceptance.cluster.queries.kube.pods import Pods
 from rke2_acceptance.cluster.queries.ownership import format_run_scoped_name
+from rke2_acceptance.cluster.queries.polling import remember_last_poll
 from rke2_acceptance.cluster.queries.requests import (
     KUBERNETES,
     Client,
@@ -443,8 +444,18 @@ class Sandbox:
         """Poll the pods until `is_done` is true for all or the timeout, and return them by name."""
         names = [pod.pod for pod in pods]
         observer = Pods(self.cluster, self.client)
+
+        def check(states: Mapping[str, Pod | None]) -> list[Finding]:
+            return [
+                _build_pod_finding(
+                    f"pod {excerpt(name)} is not {description}", pod, self._images.get(name, "")
+                )
+                for name, pod in states.items()
+                if not is_done(pod)
+            ]
+
         return self.poll_last_result(
-            lambda: observer.by_name.refresh(self.namespace, names),
+            remember_last_poll(lambda: observer.by_name.refresh(self.namespace, names), check),
             lambda states: all(is_done(state) for state in states.values()),
             within=within,
             description=f"{' and '.join(names)} {'is' if len(names) == 1 else 'are'} {description}",

@@ -19,7 +19,7 @@ from rke2_acceptance.lab.cluster.pod_index import (
     is_pod_ready,
 )
 from rke2_acceptance.lab.cluster.work_queue import WorkQueue, schedule_action
-from rke2_acceptance.lab.components.argocd import gitops
+from rke2_acceptance.lab.components.argocd import self_heal
 from rke2_acceptance.lab.components.ceph import volumes
 from rke2_acceptance.lab.components.nodes import taints
 from rke2_acceptance.lab.components.pods import services
@@ -65,7 +65,7 @@ class ClusterManager:
         nodes.schedule_node_readiness(world)
         for item in store.iterate("Namespace"):
             controllers.create_default_service_account(world, store, item["metadata"]["name"])
-        gitops.start_drift_detection(world)
+        self_heal.start_drift_detection(world)
         upgrade_controller.watch_plans(world)
 
     def resume_kubelet(self, host: Host) -> None:

@@ -28,7 +28,7 @@ The API's timestamps have whole seconds, so two samples within a second can miss
 """
 
 _NETWORK_NOT_READY_FIELDS = {"message": CNI_NOT_INITIALIZED_MESSAGE, "reason": "KubeletNotReady"}
-_STATUS_UNKNOWN_FIELDS = {
+STATUS_UNKNOWN_FIELDS = {
     "message": "Kubelet stopped posting node status.",
     "reason": "NodeStatusUnknown",
 }
@@ -102,11 +102,16 @@ def mark_node_unreachable(world: World, store: ObjectStore, name: str) -> None:
     if node is None:
         return
     for kind in (*NO_PRESSURE_CONDITIONS, "Ready"):
-        conditions.set_condition(node, kind, world.now(), value=None, **_STATUS_UNKNOWN_FIELDS)
+        conditions.set_condition(node, kind, world.now(), value=None, **STATUS_UNKNOWN_FIELDS)
     store.put(node)
     taints.remove_taints(store, name, taints.NOT_READY)
     taints.add_taint(store, name, taints.UNREACHABLE, *taints.BLOCKING_EFFECTS)
-    for pod in store.select("Pod", node_name=name):
+    mark_pods_not_ready(world, store, name)
+
+
+def mark_pods_not_ready(world: World, store: ObjectStore, node_name: str) -> None:
+    """Mark the pods of a node that does not report as not Ready, as the node controller does."""
+    for pod in store.select("Pod", node_name=node_name):
         if conditions.get_condition_status(pod, "Ready") == "True":
             # The node controller changes only this condition, not the container states.
             conditions.set_condition(pod, "Ready", world.now(), value=False)

@@ -18,7 +18,7 @@ class Delays:
     # Time until keepalived considers its check successful again.
     keepalived_rise: float = 0.15
     # Time until a backup takes the VIP from a silent master (about 3 s in production).
-    vip_takeover: float = 0.3
+    vip_takeover: float = 0.5  # longer than the sampling interval, so that a sample sees the gap
     # Time until a higher-priority node takes the VIP from the master (about 1 s in production).
     vip_preempt: float = 0.1
     # Time that etcd needs to elect a new leader (about 1 s in production).

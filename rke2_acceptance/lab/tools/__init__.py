@@ -7,7 +7,7 @@ from rke2_acceptance.lab.tools.call import Invocation
 _UBUNTU_PROGRAMS = {
     "components.ceph.tools": ("arping", "busybox", "nft", "sysctl", "tracepath", "traceroute"),
     "components.health.tools": ("ionice", "nice", "openssl", "timedatectl"),
-    "components.nodes.power": ("reboot", "shutdown"),
+    "components.nodes.power": ("poweroff", "reboot", "shutdown"),
     "components.nodes.systemd": ("journalctl", "systemctl", "systemd-run"),
     "components.preconditions.tools": ("git",),
     "tools.clocks": ("date", "sleep", "timeout"),

@@ -1,4 +1,4 @@
-"""Prepares the advice of gates and health checks: filters it, and refers to the Ansible role."""
+"""Prepares the advice of gates and health checks: refers to the Ansible role, and filters it."""
 
 from collections.abc import Collection, Iterable
 
@@ -8,7 +8,10 @@ from rke2_acceptance.cluster.queries.context import Context
 from rke2_acceptance.cluster.queries.finding_catalog import list_shown_repair_steps
 from rke2_acceptance.cluster.queries.findings import Finding, Fix, reword
 from rke2_acceptance.common.findings.repairs import Edit, Effect
-from rke2_acceptance.operations.diagnosis.repair_filter import Withheld, filter_findings
+from rke2_acceptance.components.nodes.role_steps import APPLY_THE_ROLE
+from rke2_acceptance.operations.diagnosis.occasion import ROUTINE, Occasion
+from rke2_acceptance.operations.diagnosis.repair_filter import filter_findings
+from rke2_acceptance.operations.diagnosis.server_rules import Withheld
 from rke2_acceptance.records.applylog.explanations import only_restarts
 
 
@@ -18,16 +21,25 @@ def prepare_advice(
     *,
     may_send: bool = True,
     may_query_etcd: bool = False,
-    is_bring_up: bool = False,
+    may_query_servers: bool = False,
+    occasion: Occasion = ROUTINE,
 ) -> list[Finding]:
-    """Return the findings with the advice for their cards."""
+    """Return the findings with the advice for their cards. `filter_findings` has the options."""
     prepared = []
-    for finding in filter_findings(findings, ctx, may_send=may_send, may_query_etcd=may_query_etcd):
+    for finding in findings:
         nodes = finding.where.split(", ")
         steps = list_shown_repair_steps(finding)
-        fix = refer_to_role(steps, ctx.cluster, nodes, is_bring_up=is_bring_up)
+        fix = refer_to_role(steps, ctx.cluster, nodes, is_bring_up=occasion.is_bring_up)
         prepared.append(finding if fix == steps else finding.copy_with(fix=fix))
-    return prepared
+    # The filter runs last, so that it also judges the step that applies the role.
+    return filter_findings(
+        prepared,
+        ctx,
+        may_send=may_send,
+        may_query_etcd=may_query_etcd,
+        may_query_servers=may_query_servers,
+        occasion=occasion,
+    )
 
 
 class _RoleNote(Fix):
@@ -37,7 +49,7 @@ class _RoleNote(Fix):
 def refer_to_role(
     steps: tuple[Fix, ...], cluster: Cluster, nodes: Collection[str], *, is_bring_up: bool
 ) -> tuple[Fix, ...]:
-    """Return the filtered steps of a repair on these nodes, with the role if they edit settings.
+    """Return the steps of a repair on these nodes, with the role if they edit settings.
 
     Applying the role restarts RKE2. That is only advised during a bring-up, because rolls and
     restores decide themselves when a node may restart.
@@ -66,5 +78,4 @@ def refer_to_role(
     if edits == {Edit.IN_PART} or any(isinstance(step, Withheld) for step in steps):
         note = f"Change no setting of RKE2 by hand. If one is wrong, correct {variables}."
         return (_RoleNote(note, Effect.HARMLESS), *steps)
-    advice = f"Correct {variables} and apply it again, to one node at a time:"
-    return (_RoleNote(advice, Effect.STOPS_NODE), *corrections)
+    return (_RoleNote(f"Correct {variables}:", Effect.HARMLESS), *corrections, APPLY_THE_ROLE)

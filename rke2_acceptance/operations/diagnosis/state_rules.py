@@ -53,16 +53,19 @@ def check_version_skew(nodes: Collection[RegisteredNode]) -> Iterator[Finding]:
     kubelets = " and ".join(sorted({node.kubelet for node in newer}))
     servers = " and ".join(sorted({node.kubelet for node in nodes if node.runs_api_server}))
     stop = "Upgrade no further agent. The servers come first."
-    upgrade = (
-        "Upgrade the servers one at a time, without skipping a minor version, or reinstall the "
-        f"oldest server's version on {names}."
-    )
+    upgrade = "Upgrade the servers one at a time, without skipping a minor version"
+    # An older etcd refuses the data of a newer one.
+    if agents := [node.name for node in newer if not node.runs_etcd]:
+        agent_names = format_first_names(agents, _MAX_NAMES)
+        upgrade += f", or reinstall the oldest server's version on {agent_names}"
+    has_etcd = len(agents) < len(newer)
+    upgrade += ". Do not downgrade a server that runs etcd." if has_etcd else "."
     yield Finding(
         f"the kubelet of {names} ({kubelets}) is newer than an API server ({servers})",
         code="H15.mixed",
         where="nodes",
         diagnose=("kubectl get nodes",),
-        fix=(Fix(stop, Effect.HARMLESS), Fix(upgrade, Effect.STOPS_NODE, Effect.DELETES)),
+        fix=(Fix(stop, Effect.HARMLESS), Fix(upgrade, Effect.CONTINUES_ROLLOUT, Effect.DELETES)),
         cause=VERSIONS_CAUSE,
     )
 

@@ -30,6 +30,7 @@ from rke2_acceptance.components.etcd.members import EtcdMembers
 from rke2_acceptance.components.etcd.status import MemberState, check_member, check_single_leader
 from rke2_acceptance.components.nodes.api import Api
 from rke2_acceptance.components.nodes.units import check_unit_running
+from rke2_acceptance.components.vip.fault_state import KeepalivedState, describe_fault_state
 from rke2_acceptance.operations.disruption.model import Disruption, Question
 
 if TYPE_CHECKING:
@@ -152,16 +153,21 @@ def check_api_server_ready(ctx: Context, node: Node) -> Query[Findings]:
 
 
 def check_other_vip_holder(ctx: Context, disruption: Disruption) -> Query[Findings]:
-    """Return a finding unless keepalived runs on another server, which can then hold the VIP."""
+    """Return a finding unless keepalived runs on another server, and has not logged FAULT."""
     others = [node for node in ctx.cluster.api_servers if node != disruption.node]
-    units = yield [or_unknown(ctx.query(Units).keepalived.subquery(node)) for node in others]
+    units, faults = yield (
+        [or_unknown(ctx.query(Units).keepalived.subquery(node)) for node in others],
+        [ctx.query(KeepalivedState).is_in_fault.subquery(node) for node in others],
+    )
     problems: list[str] = []
     unknown: list[str] = []
-    for node, unit in zip(others, units, strict=True):
+    for node, unit, is_in_fault in zip(others, units, faults, strict=True):
         if isinstance(unit, Unknown):
             unknown.append(unit.reason)
         elif findings := check_unit_running(unit, node.name):
             problems.append(Finding(findings[0]).headline)
+        elif is_in_fault:
+            problems.append(describe_fault_state(node).headline)
         else:
             observed = f"On {node.name}, {unit.name} is {unit.active} ({unit.sub})."
             disruption.record_observed(observed, Question.VIP)

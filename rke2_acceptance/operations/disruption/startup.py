@@ -20,6 +20,8 @@ from rke2_acceptance.cluster.queries.query import (
 from rke2_acceptance.cluster.queries.results import (
     excerpt,
 )
+from rke2_acceptance.common.findings.repairs import Effect
+from rke2_acceptance.components.etcd.start_hazards import Harm, ServerStarts
 from rke2_acceptance.components.nodes.installation import Installation
 from rke2_acceptance.components.nodes.passwords import REGISTRIES_PATH
 from rke2_acceptance.components.nodes.private_files import PrivateFiles
@@ -56,8 +58,28 @@ def check_prerequisites(ctx: Context, disruption: Disruption) -> Query[Findings]
 
 def check_rejoin(ctx: Context, disruption: Disruption) -> Query[Findings]:
     """Return a finding for each node that the cluster would reject at its next start."""
-    tokens, passwords = yield _check_tokens(ctx, disruption), _check_passwords(ctx, disruption)
-    return (*tokens, *passwords)
+    tokens, passwords, databases = yield (
+        _check_tokens(ctx, disruption),
+        _check_passwords(ctx, disruption),
+        _check_databases(ctx, disruption),
+    )
+    return (*tokens, *passwords, *databases)
+
+
+def _check_databases(ctx: Context, disruption: Disruption) -> Query[Findings]:
+    """Return a finding for each resumed etcd server whose start would found a new cluster."""
+    # Any other server runs, and so it has a database.
+    servers = [node for node in disruption.nodes if node.runs_etcd and disruption.is_resumed]
+    hazards = yield [ctx.query(ServerStarts).hazard.subquery(server) for server in servers]
+    return tuple(
+        PermanentFinding(
+            hazard.reason,
+            where=hazard.server.name,
+            fix=[Fix(step, Effect.HARMLESS) for step in hazard.ways_on],
+        )
+        for hazard in hazards
+        if hazard and hazard.harm is Harm.FOUNDS_CLUSTER
+    )
 
 
 def _check_tokens(ctx: Context, disruption: Disruption) -> Query[Findings]:

@@ -15,6 +15,7 @@ from rke2_acceptance.common.messages.text import sanitize
 from rke2_acceptance.operations.health.rolls import OpenRoll
 from rke2_acceptance.procedures.rolls.events import RollKind
 from rke2_acceptance.procedures.rolls.state import NodeStatus
+from rke2_acceptance.records.applylog.state.disruptions import was_disrupted_by_roll
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Sequence
@@ -102,6 +103,18 @@ def was_restarted_by_roll(ctx: HealthContext, node: str, since: datetime) -> boo
     return has_passed or node in roll.reserved_nodes
 
 
+def was_disruption_planned(ctx: HealthContext, node: str, moment: datetime) -> bool:
+    """Return whether a drill, a roll or a restore was affecting the node at that moment."""
+    if ctx.was_disrupted and ctx.was_disrupted(node, moment):
+        return True
+    # The log shows neither the end of a running drill, nor a roll from another workstation.
+    affected = {node, *(server.name for server in ctx.cluster.control_planes)}
+    if any(affected.intersection(drill.nodes) for drill in ctx.running_drills):
+        return True
+    roll = ctx.roll or ctx.query(OpenRoll).find_latest()
+    return roll is not None and was_disrupted_by_roll(roll, node, moment, ctx.cluster)
+
+
 def list_restore_periods(
     restores: Iterable[LoggedRestore],
 ) -> list[tuple[datetime, datetime | None, int]]:
@@ -112,7 +125,7 @@ def list_restore_periods(
     return [
         (restore.first_seen, restore.ended_at, 1 + restore.attempt.restart_round)
         for restore in restores
-        if restore.has_reset or restore.stopped_at
+        if restore.has_restarted_containers
     ]
 
 

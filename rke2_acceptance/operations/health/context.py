@@ -25,6 +25,7 @@ from rke2_acceptance.cluster.queries.results import excerpt
 from rke2_acceptance.common.messages.text import sanitize
 from rke2_acceptance.operations.diagnosis.advice import prepare_advice
 from rke2_acceptance.operations.diagnosis.commands import adapt_commands
+from rke2_acceptance.operations.diagnosis.occasion import Occasion
 from rke2_acceptance.operations.diagnosis.sandboxes import attribute_to_cni
 from rke2_acceptance.operations.health import policy, removed_parts, rolls
 from rke2_acceptance.operations.health.permissions import explain_refusal
@@ -169,6 +170,7 @@ class HealthContext(Context):
         changed: The nodes that the calling roll has changed, which get no time to join or leave.
         reboots: When each node passed the gates of the rolls that have rebooted it.
         restores: When each restore began and ended, and how often it restarted the containers.
+        was_disrupted: Returns whether the log has planned work on a node at a time.
         is_speculative: Whether this run only collects the check's queries for a prefetch.
     """
 
@@ -182,6 +184,7 @@ class HealthContext(Context):
     changed: Collection[str] = ()
     reboots: Mapping[str, Sequence[datetime]] = field(default_factory=dict)
     restores: Sequence[tuple[datetime, datetime | None, int]] = field(default=(), kw_only=True)
+    was_disrupted: Callable[[str, datetime], bool] | None = field(default=None, kw_only=True)
     is_speculative: bool = False
     _removals: list[Finding] = field(default_factory=list)
 
@@ -336,7 +339,7 @@ class HealthContext(Context):
             findings = attribute_to_cni(findings, self)
         findings = policy.summarize_tenants(findings, self.cluster.platform_namespaces)
         # Nothing after the filter may add advice.
-        findings = prepare_advice(findings, self)
+        findings = prepare_advice(findings, self, occasion=Occasion(roll=self.roll))
         findings = [adapt_commands(finding, self.cluster) for finding in findings]
         return _prepare_findings(policy.merge_findings(findings), self.history, self.now)
 

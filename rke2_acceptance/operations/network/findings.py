@@ -336,7 +336,10 @@ def _describe_blocked(explanation: Explanation, evidence: Evidence) -> _Draft:
         draft.observed.append(f"{far} does not reach the host {near} either")
         draft.suspected = f"{near} is down, or the network between the hosts is broken"
         draft.diagnose = [f"kubectl describe node {near}"]
-        draft.fix = "bring back the node, or its link to the other nodes"
+        draft.fix = (
+            "bring back the node, or its link to the other nodes; if it is gone for good, see "
+            '"A machine is gone for good" in docs/troubleshooting.md'
+        )
     elif Status.PASSED in host_probes:
         draft.observed.append(
             f"the host {near} itself reaches the pod on {far}, so the route works"

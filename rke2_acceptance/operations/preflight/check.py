@@ -34,6 +34,7 @@ from rke2_acceptance.components.nodes.start_rules.values import check_values
 from rke2_acceptance.components.nodes.start_rules.versions import check_version_accepts_node
 from rke2_acceptance.components.nodes.startup import check_ignored_keys
 from rke2_acceptance.drills.placeholders import make_placeholder
+from rke2_acceptance.operations.diagnosis.occasion import Occasion
 from rke2_acceptance.operations.diagnosis.repair_filter import filter_findings
 from rke2_acceptance.operations.preflight import comparisons, join, registry
 from rke2_acceptance.operations.preflight.curl import build_request
@@ -94,7 +95,10 @@ def check_machines(ctx: Context, request: PreflightRequest) -> list[Finding]:
     nodes = [node for node in cluster.nodes if node.name not in unneeded]
     queries = {node.name: or_unknown(read_machine(ctx, request, node)) for node in nodes}
     preflight = Preflight(ctx, request, run_queries(ctx.client, queries))
-    return sorted(filter_findings(preflight.run(), ctx), key=lambda finding: finding.rank)
+    # A preflight precedes a start, which may well be the cluster's first.
+    occasion = Occasion(is_bring_up=True, is_founding=True)
+    findings = filter_findings(preflight.run(), ctx, occasion=occasion)
+    return sorted(findings, key=lambda finding: finding.rank)
 
 
 class Preflight:

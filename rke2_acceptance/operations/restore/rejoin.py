@@ -94,7 +94,11 @@ class Rejoin:
         server = self.observation.find_api_server(self.attempt.uid)
         if server is None:
             yield from map(self._start_peer, peers)
-            yield Stop((Finding("every API server is declared off", hint=Hint("bring one back")),))
+            hint = Hint(
+                'bring one back; if all are gone for good, see "Replacing lost servers" in '
+                "docs/restoring.md"
+            )
+            yield Stop((Finding("every API server is declared off", hint=hint),))
             return
         if self.observation.objects is None:
             yield Wait(

@@ -11,7 +11,7 @@ from rke2_acceptance.cluster.queries.findings import (
     Findings,
     Level,
 )
-from rke2_acceptance.components.nodes.server_ports import drop_unmeasured
+from rke2_acceptance.components.nodes.server_ports import ServerPorts, drop_unmeasured
 from rke2_acceptance.drills.health import DisruptionKind
 from rke2_acceptance.operations.disruption.assessment import measure
 from rke2_acceptance.operations.disruption.model import Disruption, Question
@@ -96,6 +96,16 @@ def check_prerequisites(roll: RollContext) -> Query[Findings]:
 
 
 def check_ports(roll: RollContext) -> Query[Findings]:
-    """Return a warning for each port of a server that is closed to new connections."""
+    """Return a finding for each port of a server that is closed to new connections.
+
+    It is a failure only if a working etcd member is to restart while one of etcd's ports is
+    blocked. A broken member must not be kept from its repair.
+    """
     findings = yield from measure_for_roll(roll, Question.PORTS)
-    return drop_unmeasured(findings, roll.leave_unchecked)
+    warnings = drop_unmeasured(findings, roll.leave_unchecked)
+    if not warnings or not roll.node.runs_etcd or may_be_broken(roll):
+        return warnings
+    # The same probes have just been sent, so their results come from the cache.
+    for_etcd = yield roll.query(ServerPorts).blocked_for_etcd.subquery()
+    failures = [finding for finding in for_etcd if finding.level is Level.FAIL]
+    return (*failures, *(warning for warning in warnings if warning not in failures))

@@ -14,7 +14,7 @@ from rke2_acceptance.cluster.queries.kube.objects import parse_response_or_none
 from rke2_acceptance.cluster.queries.query import or_unknown
 from rke2_acceptance.cluster.queries.requests import KubeGet
 from rke2_acceptance.cluster.transport.adaptation import DATA_DIR
-from rke2_acceptance.common.findings.repairs import Precondition
+from rke2_acceptance.common.findings.repairs import Effect, Precondition
 from rke2_acceptance.components.etcd.etcd import (
     Etcd,
     find_member_nodes,
@@ -110,7 +110,9 @@ def describe_removal(roll: RollContext) -> Hint:
 def _declare_removal(roll: RollContext, step: str) -> Fix:
     """Return a step that discards the node's data, which etcd's other members must then have."""
     requires = [Precondition.OTHER_SERVERS_VOTE] if roll.node.runs_etcd else []
-    return Fix(step, requires=requires, otherwise=_CHECK_OTHERS)
+    return Fix(
+        step, Effect.CHANGES_ETCD, Effect.DELETES, requires=requires, otherwise=_CHECK_OTHERS
+    )
 
 
 def _is_resuming_joined_node(roll: RollContext, uid: str | None) -> bool:

@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Final
 from rke2_acceptance.cluster.queries.findings import Finding, Findings, Fix, Hint, PermanentFinding
 from rke2_acceptance.cluster.queries.kube.nodes import Nodes
 from rke2_acceptance.cluster.transport.routes import list_hosts_behind
+from rke2_acceptance.common.findings.repairs import Effect
 from rke2_acceptance.common.messages.text import sanitize
 from rke2_acceptance.components.etcd.clusters import MAY_DROP_MEMBER
 from rke2_acceptance.components.etcd.majority import count_quorum
@@ -141,4 +142,5 @@ def _list_removal_steps(name: str, repair: str = "repair it") -> tuple[Fix, Fix]
     """Return the advice to repair a server, or else to remove it from the cluster."""
     word = shlex.quote(sanitize(name, _MAX_NAME_LENGTH))
     removal = f"or, if it will never return with its data: kubectl delete node {word}"
-    return Fix(repair), Fix(removal, requires=MAY_DROP_MEMBER)
+    effects = (Effect.CHANGES_ETCD, Effect.CHANGES_ETCD_ITSELF)
+    return Fix(repair), Fix(removal, *effects, requires=MAY_DROP_MEMBER)

@@ -18,7 +18,9 @@ if TYPE_CHECKING:
     from collections.abc import Mapping
 
 DIGESTS_FILE: Final = Path(__file__).with_suffix(".json")
-_HELPERS: Final = (SUITE_DIR / "tests" / "helpers.py", SUITE_DIR / "tests" / "sentences.py")
+_HELPERS: Final = tuple(
+    SUITE_DIR / "tests" / f"{name}.py" for name in ("helpers", "retries", "sentences", "taints")
+)
 # Readers of the log take any whole SHA-256 among a gate's facts for that of its saved plan.
 _DIGEST_LENGTH: Final = 12
 

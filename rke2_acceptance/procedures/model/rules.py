@@ -57,6 +57,8 @@ class Rules:
         object_edit_gate: The drill that edits an object, which a later run may have to revert.
         probe_secret_gate: The gate that creates a Secret, which a later run may have to remove.
         test_volume_name: The name of the sandbox in which several gates share a test volume.
+        settling_gates: For a gate that warns about what it cannot test, the later gates that do
+            test it. A warning that names one of them is settled by a later PASS of that gate.
         attested_plans: For a gate that attests a saved plan, the gate that checks that plan.
         proving_drills: For an adopted drill that proves nothing, the drill that can still prove
             its claim.
@@ -82,6 +84,7 @@ class Rules:
     object_edit_gate: str | None = None
     probe_secret_gate: str | None = None
     test_volume_name: str = "volume"
+    settling_gates: Mapping[str, tuple[str, ...]] = MappingProxyType({})
     attested_plans: Mapping[str, str] = MappingProxyType({})
     proving_drills: Mapping[str, str] = MappingProxyType({})
     steps_ignored_in_adoption: Mapping[Step, Step] = MappingProxyType({})

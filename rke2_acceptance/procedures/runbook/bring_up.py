@@ -119,6 +119,7 @@ class _BringUpRules(Rules):
     object_edit_gate = "G.9"
     probe_secret_gate = "0.8"
     test_volume_name = "F2.volume"
+    settling_gates = MappingProxyType({"F2.pre": ("F2.bound", "F2.b")})
     attested_plans = MappingProxyType({"F0.apply": "F0.plan"})
     proving_drills = MappingProxyType(dict.fromkeys(("C.6", "F6-2", "F6-2R"), "C.6"))
     # By then phases B and C check the same servers, and C explains their problems better.
@@ -161,7 +162,6 @@ class _BringUpRules(Rules):
         """Return what shows the claims of phase F6 on a cluster that is in use."""
         return [
             f"to test a snapshot without restoring it: `{COMMAND_NAME} backup verify --help`",
-            f"to restore one, which loses all later changes: `{COMMAND_NAME} restore --help`",
             "to test the loss of one server:",
             format_command("--gate=C.6", "--authorize=NAME"),
         ]

@@ -9,14 +9,21 @@ from typing import TYPE_CHECKING, Final
 from rke2_acceptance.procedures.gates import find_gate
 from rke2_acceptance.records.applylog.canonical_json import format_timestamp
 from rke2_acceptance.records.applylog.escaping import escape_invisible, to_single_line
-from rke2_acceptance.records.applylog.record import LineKind, dict_or_empty, list_or_empty
+from rke2_acceptance.records.applylog.health.results import RESULTS
+from rke2_acceptance.records.applylog.record import (
+    WITHDRAWN_FACT,
+    LineKind,
+    dict_or_empty,
+    list_or_empty,
+)
+from rke2_acceptance.records.applylog.step_effects import EFFECTS, WARNING_EFFECTS
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator, Mapping
     from datetime import datetime
 
     from rke2_acceptance.records.applylog.canonical_json import JSON
-    from rke2_acceptance.records.applylog.record import LogLine
+    from rke2_acceptance.records.applylog.record import GateRecord, LogLine
 
 
 ATTESTATION_FACT: Final = "attested"
@@ -93,9 +100,7 @@ class Attestation:
         """Return the attestation or authorization in a gate's facts, or else None."""
         attestation = facts.get(ATTESTATION_FACT)
         if isinstance(attestation, dict):
-            return cls(
-                *(to_single_line(str(attestation.get(name, ""))) for name in ("text", "name", "at"))
-            )
+            return cls._from_fields(attestation)
         authorization = facts.get("authorization")
         if isinstance(authorization, dict):
             name, at = (
@@ -104,6 +109,17 @@ class Attestation:
             return cls(to_single_line(format_authorization(authorization)), name, at)
         return None
 
+    @classmethod
+    def from_withdrawal(cls, record: GateRecord) -> Attestation | None:
+        """Return who has withdrawn the gate's attestation with this record and why, or None."""
+        fields = dict_or_empty(record.facts.get(WITHDRAWN_FACT))
+        return cls._from_fields(fields) if record.is_withdrawal else None
+
+    @classmethod
+    def _from_fields(cls, fields: Mapping[str, JSON]) -> Attestation:
+        """Return the statement that the log stores in these fields."""
+        return cls(*(to_single_line(str(fields.get(name, ""))) for name in ("text", "name", "at")))
+
     def __str__(self) -> str:
         return f"attested by {self.name} at {self.at}: {self.text}"
 
@@ -111,6 +127,17 @@ class Attestation:
 def format_attestation(facts: Mapping[str, JSON]) -> str:
     """Return who attested what and when, according to a gate's facts."""
     return str(Attestation.from_facts(facts) or "attested; the log does not record by whom")
+
+
+def omit_effects(facts: Mapping[str, JSON]) -> dict[str, JSON]:
+    """Return the facts without the effects of their steps, which are logged only for `status`."""
+    shown = {name: value for name, value in facts.items() if name != WARNING_EFFECTS}
+    if isinstance(results := shown.get(RESULTS), list):
+        shown[RESULTS] = [
+            {key: row[key] for key in row if key != EFFECTS} if isinstance(row, dict) else row
+            for row in results
+        ]
+    return shown
 
 
 def format_fact(name: str, value: JSON) -> str:

@@ -19,6 +19,7 @@ from rke2_acceptance.records.applylog.record import (
     list_or_empty,
 )
 from rke2_acceptance.records.applylog.state.drills import UNDO_SUFFIX
+from rke2_acceptance.records.applylog.step_effects import EFFECTS, serialize_effects
 
 EXPLANATIONS: Final = "explanations"
 """The key in the `facts` of a gate or a check that holds its explanations.
@@ -76,8 +77,19 @@ class Explanation(msgspec.Struct, frozen=True, omit_defaults=True):
 
 
 def serialize_explanations(explanations: Iterable[Explanation]) -> Any:
-    """Return the explanations as the log stores them, where steps are plain text."""
-    rows = [msgspec.structs.replace(row, fix=join_restart(row.fix)) for row in explanations]
+    """Return the explanations as the log stores them, with plain steps and their effects."""
+    rows = []
+    for explanation in explanations:
+        lines = join_restart(explanation.fix)
+        row = msgspec.to_builtins(
+            msgspec.structs.replace(explanation, fix=lines), enc_hook=str.__str__
+        )
+        if lines:
+            row[EFFECTS] = serialize_effects(explanation.fix)
+        if lines != tuple(explanation.fix):
+            # `status` shows a correction without the restart that shares its line.
+            row["steps"] = explanation.fix
+        rows.append(row)
     return msgspec.json.decode(msgspec.json.encode(rows, enc_hook=str.__str__))
 
 

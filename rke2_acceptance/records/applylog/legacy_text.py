@@ -22,7 +22,7 @@ from rke2_acceptance.records.applylog.record import (
 
 _OBSERVED_KEY: Final = "seen"
 _HINT_KEY: Final = "look"
-_ADVICE_KEYS: Final = frozenset({_HINT_KEY, "hint_label", "diagnose_lines"})
+_ADVICE_KEYS: Final = frozenset({_HINT_KEY, "hint_label", "diagnose_lines", "effects"})
 _MAX_ROWS: Final = 50
 
 
@@ -54,10 +54,6 @@ _HAZARD_PATTERNS: Final = {
     Cause.EXPOSED_KEY: "tracked the join token|(token|config) has mode (?![0-7]+00$)",
 }
 _SPLIT_ETCD: Final = re.compile(r"(there are \d+|\d+ separate) etcd clusters")
-_UNMEASURED_REJOIN: Final = re.compile(
-    "that you want to keep, let one server at a time join it again"
-    "|have quorum and this one is down, so it can join again"
-)
 
 
 def parse_copy_location(text: str) -> tuple[str | None, str]:
@@ -94,11 +90,6 @@ def shows_split_etcd(record: GateRecord) -> bool:
     """Return whether it found several etcd clusters. Health's rows have no field for that."""
     texts = (str(entry.get(_OBSERVED_KEY)) for entry in list_finding_entries(record))
     return Cause.ETCD_SPLIT in list_hazards(record) or any(map(_SPLIT_ETCD.match, texts))
-
-
-def is_unmeasured_rejoin(step: str) -> bool:
-    """Return whether the step begins a rejoin that a release up to 0.9 gave without a majority."""
-    return bool(_UNMEASURED_REJOIN.search(step))
 
 
 def has_interrupted_result(record: GateRecord) -> bool:

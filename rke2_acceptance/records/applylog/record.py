@@ -28,6 +28,7 @@ ACCEPTED_LINES_FIELD = "accepted_lines"  # the numbers of the `gate` lines that 
 LOST_CONNECTION_FIELD = "lost_connection"  # in `found`, if a gate has found nothing else
 REFUSED_FACT = "earlier verdict stands"  # in the facts of a drill that was refused
 CANCELLED_FACT = "interrupted before the fault"  # beside the former, if nothing is open
+WITHDRAWN_FACT = "withdrawn"  # who has withdrawn the gate's attestation, when and why
 _LOGGED_VERDICTS = {
     verdict.value: verdict for verdict in Verdict if verdict is not Verdict.ACCEPTED
 }
@@ -224,6 +225,12 @@ class GateRecord:
     def was_cancelled(self) -> bool:
         """Return whether this drill was interrupted in time to keep its earlier verdict."""
         return self.is_refusal and self.facts.get(CANCELLED_FACT) is True
+
+    @property
+    def is_withdrawal(self) -> bool:
+        """Return whether a person has withdrawn the gate's attestation with this record."""
+        is_unknown = self.measured_verdict is Verdict.UNKNOWN
+        return is_unknown and isinstance(self.facts.get(WITHDRAWN_FACT), dict)
 
     @property
     def key(self) -> str:

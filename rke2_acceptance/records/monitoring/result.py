@@ -17,10 +17,10 @@ from rke2_acceptance.cluster.queries.findings import Level as FindingLevel
 from rke2_acceptance.common.findings.verdicts import Verdict
 from rke2_acceptance.records.applylog.escaping import to_single_line
 from rke2_acceptance.records.applylog.explanations import get_explanations
+from rke2_acceptance.records.applylog.findings import get_record_findings
 from rke2_acceptance.records.applylog.health import results
 from rke2_acceptance.records.applylog.record import GateRecord, list_or_empty
 from rke2_acceptance.records.report.explanations import explain_finding
-from rke2_acceptance.records.report.findings import get_record_findings
 from rke2_acceptance.records.report.left_out import LeftOut, explain_unmeasured, list_left_out
 from rke2_acceptance.records.report.problems import group_by_cause
 

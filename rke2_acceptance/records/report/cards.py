@@ -13,6 +13,7 @@ from rke2_acceptance.common.findings.verdicts import Verdict
 from rke2_acceptance.common.messages.text import join_abbreviated, shorten
 from rke2_acceptance.common.workstation.installation import COMMAND_NAME
 from rke2_acceptance.procedures import gates
+from rke2_acceptance.procedures.model.rules import Rules
 from rke2_acceptance.procedures.model.run_kinds import find_run_kind
 from rke2_acceptance.records.applylog.escaping import to_single_line
 from rke2_acceptance.records.applylog.explanations import (
@@ -20,13 +21,10 @@ from rke2_acceptance.records.applylog.explanations import (
     attach_drill_explanations,
     get_explanations,
 )
+from rke2_acceptance.records.applylog.findings import format_finding_headline, get_record_findings
 from rke2_acceptance.records.applylog.legacy_text import list_finding_entries
 from rke2_acceptance.records.applylog.state import history
 from rke2_acceptance.records.applylog.state.drills import UNDO_SUFFIX, build_drill_history
-from rke2_acceptance.records.applylog.state.gate_status import list_gate_statuses
-from rke2_acceptance.records.report import advice, drill_advice
-from rke2_acceptance.records.report.advice import add_target_options
-from rke2_acceptance.records.report.due_gates import describe_attestations
 from rke2_acceptance.records.report.evidence_order import (
     Evidence,
     classify_evidence,
@@ -36,14 +34,23 @@ from rke2_acceptance.records.report.explanations import explain_gate_rows
 from rke2_acceptance.records.report.findings import (
     HINT_LABELS,
     SameElsewhereRow,
-    format_finding_headline,
-    get_record_findings,
     summarize_findings,
     unique_nonempty,
 )
 from rke2_acceptance.records.report.gate_problems import GateProblem, group_gate_failures
 from rke2_acceptance.records.report.impact import describe_impact
 from rke2_acceptance.records.report.related_warnings import list_gate_warnings
+from rke2_acceptance.records.standing import advice, drill_advice
+from rke2_acceptance.records.standing.attestations import describe_attestations, needs_attestation
+from rke2_acceptance.records.standing.commands import (
+    add_target_options,
+    build_rerun_options,
+    get_last_target_options,
+    is_suite_command,
+    make_command_formatter,
+)
+from rke2_acceptance.records.standing.decision import compute_standing
+from rke2_acceptance.records.standing.remaining import find_waiting_phase
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Sequence
@@ -207,7 +214,7 @@ def build_problem_cards(
     blocked = [record for record in remaining if record.verdict is Verdict.BLOCKED]
     if blocked and not cards:
         cards.append(_build_blocked_card(blocked, log))
-    target = advice.get_last_target_options(log, with_faults=True)
+    target = get_last_target_options(log, with_faults=True)
     for card in cards:
         if frozen and card.status is not CardStatus.FROZEN:
             # The usual advice for a gate is dangerous while a restore is frozen.
@@ -248,8 +255,10 @@ def _build_blocked_card(records: Sequence[GateRecord], log: LogState) -> Card:
     is_locked = finding.code == FindingCode.LOCKED
     if is_locked and leftover:
         observed.append(drill_advice.describe_leftover(leftover))
-    if not finding.hint or (is_locked and (leftover or log.undo_tracker.running_drills)):
-        hint_rows = build_advice_rows(advice.get_advice(list_gate_statuses(log), log)) or hint_rows
+    knows_holder = is_locked and (leftover or log.undo_tracker.running_drills)
+    # Only the standing's step warns that going on would replace a wiped cluster for good.
+    if not finding.hint or knows_holder or log.current.wiped_line:
+        hint_rows = build_advice_rows(compute_standing(log).next_step) or hint_rows
     return Card(
         CardStatus.BLOCKED,
         format_gate_names(records),
@@ -284,7 +293,7 @@ def _build_failure_cards(
         if (refusals := record.found.get("refusals"))
     ]
     modes = {record.is_api_only for record in failing}
-    formatters = {mode: advice.make_command_formatter(log, api_only=mode) for mode in modes}
+    formatters = {mode: make_command_formatter(log, api_only=mode) for mode in modes}
     pass_times = _find_last_pass_times(log) if failing else {}
     cards = []
     problems = group_gate_failures(failing)
@@ -386,7 +395,7 @@ def _build_failure_card(
     if log.undo_tracker.running_drills:
         follow_up["first"] = [f"{drill_advice.format_wait_advice(log)}: it may be the cause"]
     step = _format_rerun_advice(problem.records, log, format_command)
-    follow_up["re-run" if advice.is_suite_command(step) else "next"] = [step]
+    follow_up["re-run" if is_suite_command(step) else "next"] = [step]
     footer = "" if first.was_cancelled else _format_stop_instruction(gate, log)
     return Card(status, gate_names, headline, rows, footer, problem.records, follow_up)
 
@@ -424,15 +433,15 @@ def _format_rerun_advice(
         marker = kind.get_marker(ids[0]) if kind else "health"
         return format_command(*custom_tests or ("-m", marker))
     graph = log.build_graph()
-    if advice.needs_attestation(records[0]):
-        return format_command(*advice.build_rerun_options(graph, runbook_gates[:1], ids))
+    if needs_attestation(records[0]):
+        return format_command(*build_rerun_options(graph, runbook_gates[:1], ids))
     for record in records:
         gate = gates.find_gate(record.gate)
         if gate and drill_advice.needs_escalation(gate, record, log):
             return advice.CALL_LEAD_ADVICE
     if refusal := next((record for record in records if record.is_refusal), None):
         return format_command(*drill_advice.build_clearing_options(refusal, graph))
-    return format_command(*advice.build_rerun_options(graph, runbook_gates))
+    return format_command(*build_rerun_options(graph, runbook_gates))
 
 
 def _find_last_pass_times(log: LogState) -> dict[tuple[str | None, ...], str]:
@@ -451,10 +460,12 @@ def _format_stop_instruction(gate: gates.Gate | None, log: LogState) -> str:
     has_workers = log.current.has_workers
     if gate is None or not log.rules.can_block(gate.phase, has_workers=has_workers):
         return ""
-    phase = log.build_graph().find_blocked_step(gate)
-    if phase is None or log.rules.is_past(phase, has_workers=has_workers):
-        return log.rules.stop_instruction
-    return f"Do not start phase {phase.value}."
+    if phase := find_waiting_phase(gate, log):
+        return f"Do not start phase {phase.value}."
+    if log.historical.done_at and not log.current.wiped_line:
+        # The runbook is finished, so the words are those for any running cluster.
+        return Rules.stop_instruction
+    return log.rules.stop_instruction
 
 
 def _build_frozen_card(undo: GateRecord, log: LogState) -> Card:
@@ -501,7 +512,7 @@ def _build_undo_card(undo: GateRecord, log: LogState) -> Card:
         for label, lines in failure_rows.items():
             shown = rows.get(label, [])
             rows[label] = [*shown, *(line for line in lines if line not in shown)]
-    *first, command = drill_advice.list_undo_steps(undo, log, advice.make_command_formatter(log))
+    *first, command = drill_advice.list_undo_steps(undo, log, make_command_formatter(log))
     return Card(
         CardStatus.UNDO_FAILED if undo.verdict is Verdict.FAIL else CardStatus.UNDO_NOT_CONFIRMED,
         undo.gate.removesuffix(UNDO_SUFFIX),

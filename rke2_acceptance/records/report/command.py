@@ -69,7 +69,10 @@ class CommandOutput:
 
 def main(arguments: Sequence[str] | None = None) -> int:
     """Run one command and return its exit status."""
-    options = build_parser().parse_args(arguments)
+    options, unknown = build_parser().parse_known_args(arguments)
+    if unknown:
+        # argparse would report these for `log`, whose help lists no options.
+        options.parser.error(f"unrecognized arguments: {' '.join(unknown)}")
     try:
         return _write_output(_run_command(options))
     except (LedgerError, UnknownExampleError) as error:
@@ -419,4 +422,6 @@ def build_parser() -> argparse.ArgumentParser:
     )
     subparser.add_argument("--run", help="write the report of this run instead")
     subparser.set_defaults(command=_run_render)
+    for subparser in commands.choices.values():
+        subparser.set_defaults(parser=subparser)
     return parser

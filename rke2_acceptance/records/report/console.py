@@ -33,11 +33,7 @@ from rke2_acceptance.records.applylog.state.done_progress import (
 from rke2_acceptance.records.applylog.state.history import parse_gate_record
 from rke2_acceptance.records.applylog.state.logged_cluster import LoggedCluster
 from rke2_acceptance.records.report import layout
-from rke2_acceptance.records.report.advice import (
-    make_command_formatter,
-)
 from rke2_acceptance.records.report.cards import FAILING_VERDICTS
-from rke2_acceptance.records.report.drill_advice import list_due_undos
 from rke2_acceptance.records.report.forks import format_fork_lines
 from rke2_acceptance.records.report.health.open_checks import split_checks_by_cluster
 from rke2_acceptance.records.report.impact import describe_impact
@@ -45,13 +41,17 @@ from rke2_acceptance.records.report.left_out import (
     format_left_out_lines,
     list_left_out_warnings,
 )
+from rke2_acceptance.records.report.open_cards import build_open_cards
 from rke2_acceptance.records.report.remaining import (
     format_phase_progress,
     format_remaining_steps,
 )
 from rke2_acceptance.records.report.restore_summary import format_status_line
 from rke2_acceptance.records.report.rolls import format_roll_state
-from rke2_acceptance.records.report.standing import Standing, compute_standing
+from rke2_acceptance.records.report.stored_repairs import hide_stored_steps
+from rke2_acceptance.records.standing.commands import make_command_formatter
+from rke2_acceptance.records.standing.decision import Standing, compute_standing
+from rke2_acceptance.records.standing.drill_advice import list_due_undos
 
 if TYPE_CHECKING:
     from collections.abc import Container, Iterator, Sequence
@@ -114,11 +114,12 @@ def format_status_lines(
         yield from _describe_done_date(standing)
         yield from _format_next_step(log, standing, disk_full=disk_full)
         return
-    for card in standing.cards:
+    cards = build_open_cards(standing, log)
+    for card in cards:
         # The runbook has one next step, at the end. A check is not part of it and keeps its own.
         if card.records[0].key not in log.checks and not card.records[0].roll_id:
             card.follow_up = {}
-    yield from layout.format_cards(standing.cards, show_all=show_all, max_cards=1, max_lines=18)
+    yield from layout.format_cards(cards, show_all=show_all, max_cards=1, max_lines=18)
     if disk_full:
         yield "the apply log's disk is full: nothing can be recorded"
     yield from _describe_runs(log, live_runs)
@@ -133,7 +134,7 @@ def format_status_lines(
     # No gate of the runbook can run on a cluster that has no inventory.
     can_run_gates = not (log.cluster.is_discovered or log.has_unknown_runbook)
     if not log.has_only_rolls and (show_all or can_run_gates):
-        yield from _format_runbook_progress(log, standing.statuses, now, show_all=show_all)
+        yield from _format_runbook_progress(log, standing, now, show_all=show_all)
     for logged, roll in log.rolls.list_opened()[-1:]:
         if show_all:
             yield from _format_roll_table(logged, roll)
@@ -141,7 +142,9 @@ def format_status_lines(
             yield f"as far as this log knows; `{roll.kind.command} status` asks the cluster"
         yield from format_roll_state(roll, now)
     # An open problem must not scroll off the screen.
-    is_brief = bool(standing.cards) and not show_all
+    is_brief = bool(cards) and not show_all
+    if standing.restore_note and not is_brief:
+        yield from layout.wrap_text("note: ", standing.restore_note, keep_commands=True)
     yield from _format_next_step(log, standing, disk_full=disk_full, is_brief=is_brief)
 
 
@@ -168,19 +171,19 @@ def _format_roll_table(logged: LoggedRoll, roll: Roll) -> Iterator[str]:
             ("left out", logged.left_out[key]) if key in logged.left_out else ("-", "")
         )
         if record:
-            verdict, summary = record.verdict.value, record.summary
+            verdict, summary = record.verdict.value, hide_stored_steps(record).summary
         yield f"{key:<{width}}  {verdict:<12}  {to_single_line(summary)}".rstrip()
 
 
 def _format_runbook_progress(
-    log: LogState, statuses: Sequence[GateStatus], now: datetime, *, show_all: bool
+    log: LogState, standing: Standing, now: datetime, *, show_all: bool
 ) -> Iterator[str]:
     """Yield the gates of the runbook that are left out, done and due."""
     graph = log.build_graph()
     for warning in list_left_out_warnings(log, graph):
         yield from layout.wrap_text("warning: ", warning)
     edited: dict[str | None, dict[str, None]] = {}
-    for status in statuses:
+    for status in standing.statuses:
         if status.is_edited:
             edited.setdefault(status.note, {})[status.gate.id] = None
     for note, ids in edited.items():
@@ -189,9 +192,10 @@ def _format_runbook_progress(
     if not log.undo_tracker.frozen:
         gate_ids = None if show_all else _list_left_out_of_chosen_phases(graph)
         yield from format_left_out_lines(graph, gate_ids)
-    yield from (
-        _format_gate_table(log, statuses, now) if show_all else format_phase_progress(log, statuses)
-    )
+    if show_all:
+        yield from _format_gate_table(log, standing.statuses, now)
+    else:
+        yield from format_phase_progress(log, standing)
 
 
 def _list_left_out_of_chosen_phases(graph: TaskGraph) -> set[str]:
@@ -210,9 +214,9 @@ def _format_next_step(
     """Yield the steps that remain and the next one, or that nothing is due."""
     advice = standing.next_step
     if advice is None:
-        yield standing.format_closing_line()
+        yield standing.format_closing_line(is_dated=True)
         return
-    yield from format_remaining_steps(advice, standing.statuses, log, is_brief=is_brief)
+    yield from format_remaining_steps(standing, log, is_brief=is_brief)
     if impact := describe_impact([*advice.preparation, advice.step]):
         yield from layout.wrap_text("impact: ", f"the command below {impact}")
     for index, line in enumerate([*advice.preparation, *advice.instructions]):
@@ -261,7 +265,7 @@ def _format_gate_table(
         record = status.record
         verdict = record.verdict.value if record else "-"
         age = format_age(now - record.started) if record else "-"
-        summary = to_single_line(record.summary) if record else status.gate.title
+        summary = to_single_line(hide_stored_steps(record).summary) if record else status.gate.title
         if status.invalid_reason in footnotes:
             summary = f"[{footnotes.index(status.invalid_reason) + 1}] {summary}"
         yield f"{status.key:<{width}}  {verdict:<12}  {age:>11}  {summary}"

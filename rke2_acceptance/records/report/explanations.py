@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+from itertools import takewhile
 from typing import TYPE_CHECKING, Final
 
 from msgspec.structs import replace
@@ -14,12 +15,9 @@ from rke2_acceptance.common.findings.catalog import find_entry
 from rke2_acceptance.common.messages.text import format_first_names
 from rke2_acceptance.records.applylog.escaping import to_single_line
 from rke2_acceptance.records.applylog.explanations import get_explanations, get_health_code
+from rke2_acceptance.records.applylog.findings import get_record_findings
 from rke2_acceptance.records.applylog.legacy_text import infer_health_code
-from rke2_acceptance.records.report.findings import (
-    HINT_LABELS,
-    get_record_findings,
-    unique_nonempty,
-)
+from rke2_acceptance.records.report.findings import HINT_LABELS, unique_nonempty
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping, Sequence
@@ -90,7 +88,11 @@ def explain_health_rows(
     explanations = _merge_server_pods(explanations)
     primary = _prefer_objects([row for row in explanations if main.id in row.findings])
     if not any(row.suspect for row in primary):
-        primary += _inherit_explanation(main, explanations)
+        others = [row for row in explanations if not _only_points_to(main, primary, row)]
+        primary += _inherit_explanation(main, others)
+    if not primary:
+        # A symptom that only points to the main finding gives no suspect, but its quotes help.
+        primary = [replace(row, suspect="") for row in _inherit_explanation(main, explanations)]
     # The main finding has named the culprits, or a cause such as a full disk. Another node's
     # explanation then adds something only if that node has a reason of its own.
     others = [
@@ -117,6 +119,13 @@ def explain_health_rows(
     if main.level is Level.FAIL and not rows.get("suspect"):
         rows["suspect"] = [NO_SUSPECT]
     return rows
+
+
+def _only_points_to(main: Finding, own: Iterable[Explanation], row: Explanation) -> bool:
+    """Return whether a symptom's chain ends at the main finding's subject, and finds no cause."""
+    is_own_subject = any(row.node == other.node for other in own)
+    ends_at_main = is_own_subject or not {main.id, main.cause}.isdisjoint(row.causes[:1])
+    return ends_at_main and not (row.is_conclusive or row.fix)
 
 
 def _inherit_explanation(main: Finding, explanations: Iterable[Explanation]) -> list[Explanation]:
@@ -249,12 +258,18 @@ def add_explanations(
     quotes = merge({node: list_new_quotes(row) for node, row in by_node.items()}, is_named=True)
     # A node's repair is not repeated if it is the same as that of the whole card.
     repairs = {node: row.fix for node, row in by_node.items() if list(row.fix) != rows.get("fix")}
+    # A warning with which both begin is printed once, and stays first.
+    node_steps = {step for fix in repairs.values() for step in fix}
+    shared = list(takewhile(node_steps.__contains__, rows.get("fix", ())))
+    repairs = {
+        node: tuple(step for step in fix if step not in shared) for node, fix in repairs.items()
+    }
     added = {
         "logged": quotes[:_MAX_QUOTES],
         "examined": merge({node: row.examined for node, row in by_node.items()}, is_named=True),
         "suspect": merge({node: [row.suspect] for node, row in by_node.items()}),
         "diagnose": [command for row in by_node.values() for command in row.diagnose],
-        "fix": merge(repairs),
+        "fix": [*shared, *merge(repairs)],
     }
     labels = dict.fromkeys(["observed", "logged", "examined", "suspect", *rows, *added])
     return {

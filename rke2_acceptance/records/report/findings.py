@@ -1,4 +1,4 @@
-"""Reads the findings of logged records for display, and merges those that many hosts share."""
+"""Summarizes the findings of logged records for display, and merges those that many hosts share."""
 
 from __future__ import annotations
 
@@ -13,13 +13,12 @@ from rke2_acceptance.cluster.queries.findings import (
 )
 from rke2_acceptance.cluster.queries.polling import CONDITION_SEPARATOR
 from rke2_acceptance.common.findings.verdicts import Verdict
-from rke2_acceptance.common.messages.text import join_abbreviated, mentions_all
-from rke2_acceptance.records.applylog.escaping import escape_invisible, to_single_line
-from rke2_acceptance.records.applylog.health.results import decode_finding
-from rke2_acceptance.records.applylog.legacy_text import get_finding_codes, list_finding_entries
+from rke2_acceptance.common.messages.text import join_abbreviated
+from rke2_acceptance.records.applylog.escaping import to_single_line
+from rke2_acceptance.records.applylog.findings import format_finding_headline, get_record_findings
 
 if TYPE_CHECKING:
-    from collections.abc import Container, Iterable, Mapping, Sequence
+    from collections.abc import Container, Iterable, Sequence
 
     from rke2_acceptance.records.applylog.record import GateRecord
 
@@ -56,24 +55,6 @@ class SameElsewhereRow(str):  # noqa: SLOT000
         return row
 
 
-def get_record_findings(record: GateRecord) -> list[Finding]:
-    """Return a record's findings, escaped for display. If it has none, its summary is the one."""
-    entries = zip(list_finding_entries(record), get_finding_codes(record), strict=True)
-    return [decode_finding(_escape_entry(entry) | {"code": code or ""}) for entry, code in entries]
-
-
-def _escape_entry(entry: Mapping[str, Any]) -> dict[str, Any]:
-    """Return the fields that a card shows as printable text, whatever types the log has."""
-    keys = ("seen", "where", "right", "cause", "hint_label")
-    rows = as_list(entry.get("rows"))
-    return {
-        **{key: to_single_line(str(entry.get(key, ""))) for key in keys},
-        "look": "\n".join(map(to_single_line, str(entry.get("look", "")).split("\n"))),
-        "rows": tuple(escape_invisible(str(row)).replace("\n", " ").strip() for row in rows),
-        "diagnose_lines": entry.get("diagnose_lines"),
-    }
-
-
 def label_steps(finding: Finding) -> dict[str, Sequence[str]]:
     """Return the lines of a finding's hint under the labels that a card gives them."""
     if isinstance(finding.hint, MixedHint):
@@ -84,14 +65,6 @@ def label_steps(finding: Finding) -> dict[str, Sequence[str]]:
 def as_list(value: object) -> list[Any]:
     """Return the value if it is a list, and an empty list otherwise."""
     return value if isinstance(value, list) else []
-
-
-def format_finding_headline(finding: Finding) -> str:
-    """Return a finding's location, observation and expectation, without details or hint."""
-    is_in_details = mentions_all(" ".join(finding.details), finding.where)
-    return Finding(
-        finding.observed, where="" if is_in_details else finding.where, expected=finding.expected
-    )
 
 
 def unique_nonempty(texts: Iterable[str]) -> list[str]:

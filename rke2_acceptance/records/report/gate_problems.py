@@ -9,14 +9,11 @@ from rke2_acceptance.common.findings.causes import Cause
 from rke2_acceptance.common.findings.verdicts import Verdict
 from rke2_acceptance.procedures import gates
 from rke2_acceptance.records.applylog.explanations import CAUSES, EXPLANATIONS, get_explanations
+from rke2_acceptance.records.applylog.findings import format_finding_headline, get_record_findings
 from rke2_acceptance.records.applylog.legacy_text import list_finding_entries
 from rke2_acceptance.records.applylog.record import dict_or_empty
 from rke2_acceptance.records.report.evidence_order import has_own_error
-from rke2_acceptance.records.report.findings import (
-    as_list,
-    format_finding_headline,
-    get_record_findings,
-)
+from rke2_acceptance.records.report.findings import as_list
 
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence

@@ -8,15 +8,12 @@ from typing import TYPE_CHECKING, Final
 
 from rke2_acceptance.common.messages.text import get_terminal_width, shorten
 from rke2_acceptance.common.workstation.installation import COMMAND
-from rke2_acceptance.records.report.advice import is_suite_command
+from rke2_acceptance.records.applylog.explanations import get_explanations
+from rke2_acceptance.records.applylog.findings import get_record_findings
 from rke2_acceptance.records.report.cards import CardStatus
 from rke2_acceptance.records.report.explanations import NO_SUSPECT
-from rke2_acceptance.records.report.findings import (
-    HINT_LABELS,
-    OmittedRow,
-    get_record_findings,
-    label_steps,
-)
+from rke2_acceptance.records.report.findings import HINT_LABELS, OmittedRow, label_steps
+from rke2_acceptance.records.standing.commands import is_suite_command
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
@@ -147,7 +144,10 @@ def _select_rows(card: Card, label: str, rows: list[str], max_rows: int) -> list
     if card.records and not card.is_health:
         # For the same reason, all steps of the first finding's hint are shown.
         steps = label_steps(get_record_findings(card.records[0])[0])
-        max_rows = max(max_rows, len(steps.get(label, ())))
+        repairs = [row.fix for row in get_explanations(card.records)] if label == "fix" else []
+        # Those of the examination come before them.
+        count = len(steps.get(label, ())) + len({step for repair in repairs for step in repair})
+        max_rows = max(max_rows, count)
     # Another finding is more important than the details of one.
     return limit_rows(findings, max_rows)
 

@@ -13,8 +13,9 @@ from rke2_acceptance.records.applylog.record import LineKind
 from rke2_acceptance.records.applylog.state import history
 from rke2_acceptance.records.applylog.state.drills import find_running_drills
 from rke2_acceptance.records.applylog.state.log_state import LogReader, LogState
-from rke2_acceptance.records.report.advice import parse_target_options
-from rke2_acceptance.records.report.standing import Standing, compute_standing
+from rke2_acceptance.records.report.open_cards import build_open_cards, find_leading_card
+from rke2_acceptance.records.standing.commands import parse_target_options
+from rke2_acceptance.records.standing.decision import Standing, compute_standing
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping
@@ -93,14 +94,17 @@ def _describe_state(log: LogState | None) -> tuple[str, str]:
     standing = compute_standing(log)
     state = _describe_without_problem(log, standing)
     headline = ""
-    if card := standing.leading_card:
-        more = len(standing.cards) - 1
+    cards = build_open_cards(standing, log)
+    if card := find_leading_card(standing, cards):
+        more = len(cards) - 1
         state = f"{card.label} and {more} more" if more else card.label
         headline = f"{card.gate_names}  {card.headline}".strip()
     elif standing.open_items:
         state = standing.name_open_items()
     if first_met_at := standing.progress.first_met_at:
         state += f"; Done first met on {first_met_at:%Y-%m-%d}"
+    if standing.is_complete and standing.measured_at:
+        state += f"; last measured on {standing.measured_at:%Y-%m-%d}"
     return state, headline
 
 

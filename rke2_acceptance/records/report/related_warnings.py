@@ -9,8 +9,9 @@ from rke2_acceptance.cluster.queries.findings import Finding, Level
 from rke2_acceptance.common.messages.text import mentions_all
 from rke2_acceptance.records.applylog.escaping import to_single_line
 from rke2_acceptance.records.applylog.explanations import get_explanations
+from rke2_acceptance.records.applylog.findings import get_record_findings
 from rke2_acceptance.records.applylog.health.results import get_findings
-from rke2_acceptance.records.report.findings import as_list, get_record_findings, unique_nonempty
+from rke2_acceptance.records.report.findings import as_list, unique_nonempty
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Sequence

@@ -2,22 +2,14 @@
 
 from __future__ import annotations
 
-from dataclasses import replace
 from typing import TYPE_CHECKING
 
 from rke2_acceptance.common.findings.verdicts import Verdict
 from rke2_acceptance.common.messages.text import format_first_names
 from rke2_acceptance.records.applylog.escaping import to_single_line
-from rke2_acceptance.records.applylog.state.done_progress import compute_done_progress
 from rke2_acceptance.records.report import layout
-from rke2_acceptance.records.report.advice import (
-    advise_on_run,
-    get_advice,
-    list_open_problems,
-)
-from rke2_acceptance.records.report.drill_advice import needs_escalation
-from rke2_acceptance.records.report.due_gates import list_due_runs
 from rke2_acceptance.records.report.impact import describe_impact
+from rke2_acceptance.records.standing.remaining import list_remaining_steps, order_open_phases
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator, Sequence
@@ -25,16 +17,17 @@ if TYPE_CHECKING:
     from rke2_acceptance.procedures.model.gate import Step
     from rke2_acceptance.records.applylog.state.gate_status import GateStatus
     from rke2_acceptance.records.applylog.state.log_state import LogState
-    from rke2_acceptance.records.report.advice import Advice
+    from rke2_acceptance.records.standing.decision import Standing
 
 
-def format_phase_progress(log: LogState, statuses: Sequence[GateStatus]) -> Iterator[str]:
+def format_phase_progress(log: LogState, standing: Standing) -> Iterator[str]:
     """Yield the finished phases, the gates due next, the later phases and what is not proved."""
     if log.undo_tracker.frozen:
         return
     graph = log.build_graph()
+    statuses = standing.statuses
     chosen = [status for status in statuses if status.gate.id not in graph.optional_gate_ids]
-    open_gates = compute_done_progress(log).group_open_gates(graph)
+    open_gates = standing.progress.group_open_gates(graph)
     caveats = {status.key for status in chosen if status.caveat}
     accepted = {
         status.key: status.caveat
@@ -58,7 +51,7 @@ def format_phase_progress(log: LogState, statuses: Sequence[GateStatus]) -> Iter
     if finished:
         names = (_name_finished_phase(phase, chosen) for phase in finished)
         yield from layout.wrap_text("done  ", f"phase {', '.join(names)}")
-    yield from _format_open_phases(due, statuses, log)
+    yield from _format_open_phases(due, standing, log)
     for reason, gate_ids in unmet.items():
         yield from layout.wrap_text("unmet ", f"{_join_ids(gate_ids)}: {to_single_line(reason)}")
     for key, acceptance in accepted.items():
@@ -77,38 +70,17 @@ def _name_finished_phase(phase: Step, statuses: Sequence[GateStatus]) -> str:
 
 
 def _format_open_phases(
-    open_ids: dict[Step, list[str]], statuses: Sequence[GateStatus], log: LogState
+    open_ids: dict[Step, list[str]], standing: Standing, log: LogState
 ) -> Iterator[str]:
     """Yield the open gates of the phase that is due, and the other open phases in running order."""
-    by_phase: dict[Step, list[str]] = {}
-    for run in list_due_runs(statuses, log):
-        # A drill that is done may be repeated as proof for another phase, which is the open one.
-        if not all(status.gate.drill and status.counts_as_done for status in run.statuses):
-            by_phase.setdefault(run.phase, [status.gate.id for status in run.statuses])
+    by_phase = order_open_phases(open_ids, standing, log)
     phases = list(by_phase)
-    # No command is advised for these phases. Each keeps its place in the runbook, unless the
-    # command of a later phase repeats its open gates.
-    for phase in (phase for phase in open_ids if phase not in by_phase):
-        repeating = (
-            other
-            for other in by_phase
-            if set(open_ids[phase]).issubset(log.rules.repeated_gates.get(other, ()))
-        )
-        position = next(repeating, phase).position
-        following = (index for index, other in enumerate(phases) if other.position > position)
-        phases.insert(next(following, len(phases)), phase)
-    by_phase |= open_ids
-    # The advice puts the repair of a failing gate before the runbook's order.
-    failing = {record.gate for record in list_open_problems(statuses, log)}
-    if failing and (advice := get_advice(statuses, log)):
-        advised = failing.intersection(advice.gate_ids)
-        phases.sort(key=lambda phase: advised.isdisjoint(by_phase[phase]))
     if phases:
         yield from layout.wrap_text(
             "due   ", f"phase {phases[0].value}: {_join_ids(by_phase[phases[0]])}"
         )
     # Without its open gates, a phase that has mostly passed would look as if it had not run.
-    begun = {status.gate.phase for status in statuses if status.counts_as_done}
+    begun = {status.gate.phase for status in standing.statuses if status.counts_as_done}
     later = [
         f"{phase.value} (only {format_first_names(list(dict.fromkeys(by_phase[phase])), 3)})"
         if phase in begun
@@ -124,36 +96,9 @@ def _join_ids(gate_ids: Iterable[str]) -> str:
     return ", ".join(dict.fromkeys(gate_ids))
 
 
-def list_remaining_steps(
-    first: Advice, statuses: Sequence[GateStatus], log: LogState
-) -> list[Advice]:
-    """Return the next step and all that follow it.
-
-    Nothing follows an adoption, an undo or a failed drill, because their outcome decides what does.
-    Nothing follows while the cluster is unidentified, because what is due depends on what is found.
-    """
-    if log.current.unidentified_line:
-        return [first]
-    graph = log.build_graph()
-    if not first.gate_ids or any(
-        needs_escalation(graph.get_gate(record.gate), record, log)
-        for record in list_open_problems(statuses, log)
-    ):
-        return [first]
-    steps = [first]
-    for run in list_due_runs(statuses, log):
-        rest = [status for status in run.statuses if status.gate.id not in first.gate_ids]
-        # The command that repeats one failed gate may select its whole phase.
-        if rest and advise_on_run(run, log).step != first.step:
-            steps.append(advise_on_run(replace(run, statuses=rest), log))
-    return steps
-
-
-def format_remaining_steps(
-    first: Advice, statuses: Sequence[GateStatus], log: LogState, *, is_brief: bool
-) -> Iterator[str]:
+def format_remaining_steps(standing: Standing, log: LogState, *, is_brief: bool) -> Iterator[str]:
     """Yield a numbered list of the commands that remain, each below what a person does first."""
-    steps = list_remaining_steps(first, statuses, log)
+    steps = list_remaining_steps(standing, log)
     if len(steps) == 1:
         return
     if is_brief:

@@ -7,10 +7,10 @@ from typing import TYPE_CHECKING, Final
 from rke2_acceptance.common.findings.verdicts import Verdict
 from rke2_acceptance.records.applylog.escaping import escape_invisible_and_newlines, to_single_line
 from rke2_acceptance.records.applylog.restore import ACCEPTED, COMMANDS, HEADLINE, ROWS
-from rke2_acceptance.records.report.advice import add_target_options, get_restore_options
 from rke2_acceptance.records.report.cards import FAILING_VERDICTS, Card, CardStatus
 from rke2_acceptance.records.report.findings import HINT_LABELS, as_list, summarize_findings
-from rke2_acceptance.records.report.open_items import OpenItem
+from rke2_acceptance.records.standing.commands import add_target_options, get_restore_options
+from rke2_acceptance.records.standing.open_items import OpenItem
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator, Sequence

@@ -11,7 +11,6 @@ from rke2_acceptance.cluster.queries.finding_codes import FindingCode
 from rke2_acceptance.common.findings.verdicts import Verdict
 from rke2_acceptance.common.messages.text import (
     format_age,
-    format_count,
     format_first_names,
 )
 from rke2_acceptance.common.workstation.installation import COMMAND_NAME
@@ -20,13 +19,9 @@ from rke2_acceptance.procedures.rolls.rules import is_back_on_old_versions, list
 from rke2_acceptance.procedures.rolls.state import RELEASE_LABEL, NodeStatus
 from rke2_acceptance.records.applylog.describe import format_value
 from rke2_acceptance.records.applylog.escaping import to_single_line
+from rke2_acceptance.records.applylog.findings import format_finding_headline, get_record_findings
 from rke2_acceptance.records.applylog.record import dict_or_empty
 from rke2_acceptance.records.report import layout
-from rke2_acceptance.records.report.advice import (
-    Advice,
-    get_last_target_options,
-    parse_target_options,
-)
 from rke2_acceptance.records.report.cards import (
     FAILING_VERDICTS,
     Card,
@@ -34,8 +29,14 @@ from rke2_acceptance.records.report.cards import (
     build_advice_rows,
     build_problem_cards,
 )
-from rke2_acceptance.records.report.findings import format_finding_headline, get_record_findings
-from rke2_acceptance.records.report.open_items import OpenItem
+from rke2_acceptance.records.report.stored_repairs import hide_stored_steps
+from rke2_acceptance.records.standing.advice import Advice
+from rke2_acceptance.records.standing.commands import (
+    get_last_target_options,
+    parse_target_options,
+)
+from rke2_acceptance.records.standing.open_items import OpenItem
+from rke2_acceptance.records.standing.rolls import describe_roll, format_progress, format_roll_title
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping, Sequence
@@ -75,58 +76,53 @@ _ROLLBACK_ADVICE: Final = (
 )
 
 
-def format_roll_title(roll: Roll) -> str:
-    """Return a name such as `upgrade to v1.36.4+rke2r1` or `maintenance (reboot)`."""
-    if roll.kind is RollKind.UPGRADE:
-        return to_single_line(f"upgrade to {roll.target}")
-    return f"maintenance ({roll.kind})"
-
-
-def format_progress(roll: Roll) -> str:
-    """Return how far the roll has come, such as `open, 2 of 6 nodes passed`."""
-    state = "open" if roll.is_open else roll.events[-1].type.value
-    passed = len(roll.list_nodes(NodeStatus.PASSED))
-    skipped = f", {format_first_names(list(roll.skipped), _MAX_NAMES)} skipped"
-    progress = f"{state}, {passed} of {format_count(len(roll.nodes), 'node')} passed"
-    return to_single_line(progress + skipped) if roll.skipped else progress
-
-
-def describe_roll(roll: Roll) -> str:
-    """Return a text such as `maintenance (reboot) is open: 2 of 6 nodes passed`."""
-    return f"{format_roll_title(roll)} is {format_progress(roll).replace(',', ':', 1)}"
-
-
 def _format_selector(roll: Roll) -> str:
     """Return the label selector by which a Plan finds the node that this roll has released."""
     return f"{RELEASE_LABEL}={roll.id}"
 
 
-def get_roll_advice(roll: Roll, target_options: Sequence[str]) -> Advice | None:
-    """Return the command that continues the roll, or None if the roll is closed."""
+def get_roll_advice(
+    roll: Roll, target_options: Sequence[str], *, is_just_reserved: bool = False
+) -> Advice | None:
+    """Return the command that continues the roll, or None if the roll is closed.
+
+    Only `next` says to change a node, with `is_just_reserved`. At any later time, another server
+    may have failed since the gates ran.
+    """
+
+    def format_command(*arguments: str) -> str:
+        words = [COMMAND_NAME, roll.kind.command, *arguments, *target_options]
+        return to_single_line(shlex.join(words))
 
     def advise(*arguments: str, first: str = "") -> Advice:
-        command = shlex.join([COMMAND_NAME, roll.kind.command, *arguments, *target_options])
-        return Advice(to_single_line(command), [to_single_line(first)] if first else [])
+        return Advice(format_command(*arguments), [to_single_line(first)] if first else [])
 
     if not roll.is_open:
         return None
     for name in roll.list_nodes(NodeStatus.FAILED):
         return advise("node", name, first=f"wait for {name} to recover, or repair it")
     for name in _list_latest_first(roll, roll.reserved_nodes):
-        change = _NODE_CHANGES[roll.kind].format(name)
-        # A node that is being replaced was drained before it was reserved.
-        drains = roll.drains and roll.kind is not RollKind.REPLACE
-        return advise(
-            "node",
-            name,
-            first=f"drain {name}, {change}, and uncordon it" if drains else change,
+        resume = format_command("next", name, "--resume")
+        choice = (
+            f"If {name} has not been changed yet, run `{resume}` first. "
+            f"If it has, run `{format_command('node', name)}`."
         )
+        first = _describe_change(roll, name) if is_just_reserved else choice
+        return advise("node", name, first=first)
     if roll.before_passed_at is None:
         subject = f"--to={roll.target}" if roll.kind is RollKind.UPGRADE else roll.kind.value
         return advise("before", subject, first="resolve what paused the roll")
     if roll.list_nodes(NodeStatus.PENDING):
         return advise("next")
     return advise("after", first=_format_snapshot_advice(roll))
+
+
+def _describe_change(roll: Roll, name: str) -> str:
+    """Return what the operator has to do with a node that has been reserved."""
+    change = _NODE_CHANGES[roll.kind].format(name)
+    # A node that is being replaced was drained before it was reserved.
+    drains = roll.drains and roll.kind is not RollKind.REPLACE
+    return f"drain {name}, {change}, and uncordon it" if drains else change
 
 
 def _format_snapshot_advice(roll: Roll) -> str:
@@ -162,7 +158,8 @@ def format_roll_lines(
         return
     yield from format_roll_state(roll, now, versions)
     if advice := get_roll_advice(roll, target_options):
-        yield from (f"first: {line}" for line in advice.preparation)
+        for line in advice.preparation:
+            yield from layout.wrap_text("first: ", line, keep_commands=True)
         yield f"next: {advice.step}"
     if versions and is_back_on_old_versions(roll, versions):
         yield from layout.wrap_text("", _BACK_ON_OLD_VERSIONS)
@@ -360,7 +357,9 @@ def build_roll_success_card(
     card.rows["roll"] = [to_single_line(summary)]
     if run.step == "before" and roll.kind is RollKind.UPGRADE:
         card.rows["selector"] = [to_single_line(_format_selector(roll))]
-    card.rows |= build_advice_rows(get_roll_advice(roll, parse_target_options(run.command)))
+    options = parse_target_options(run.command)
+    advice = get_roll_advice(roll, options, is_just_reserved=run.step == "next")
+    card.rows |= build_advice_rows(advice)
     return card
 
 
@@ -369,9 +368,7 @@ def list_open_items(log: LogState) -> Iterator[OpenItem]:
     if cards := build_roll_status_cards(log):
         records = [record for card in cards for record in card.records]
         names = format_first_names(list(dict.fromkeys(record.gate for record in records)), 5)
-        yield OpenItem(
-            f"These gates of a roll did not pass: {names}.", records=records, cards=cards
-        )
+        yield OpenItem(f"These gates of a roll did not pass: {names}.", records=records)
     if roll := log.rolls.find_open():
         advice = get_roll_advice(roll, get_last_target_options(log))
         yield OpenItem(f"The {describe_roll(roll)}.", "a roll is open", advice=advice)
@@ -393,7 +390,7 @@ def build_roll_status_cards(log: LogState) -> list[Card]:
         if not (logged and is_open):
             break
         failing = [
-            record
+            hide_stored_steps(record)
             for record in logged.records.values()
             if record.run == run.id
             and record.verdict in FAILING_VERDICTS

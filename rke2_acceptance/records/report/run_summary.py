@@ -19,9 +19,7 @@ from rke2_acceptance.procedures.model.run_kinds import find_run_kind, load_funct
 from rke2_acceptance.records.applylog.escaping import to_single_line
 from rke2_acceptance.records.applylog.health.results import is_left_out
 from rke2_acceptance.records.applylog.legacy_text import get_finding_codes
-from rke2_acceptance.records.applylog.state.gate_status import list_gate_statuses
 from rke2_acceptance.records.applylog.state.history import LoggedRun
-from rke2_acceptance.records.report import advice
 from rke2_acceptance.records.report import rolls as roll_cards
 from rke2_acceptance.records.report.cards import (
     Card,
@@ -32,7 +30,13 @@ from rke2_acceptance.records.report.cards import (
 from rke2_acceptance.records.report.findings import as_list
 from rke2_acceptance.records.report.health.values import get_status
 from rke2_acceptance.records.report.left_out import format_unchecked
-from rke2_acceptance.records.report.standing import build_failure_cards, compute_standing
+from rke2_acceptance.records.report.open_cards import build_failure_cards
+from rke2_acceptance.records.standing import advice
+from rke2_acceptance.records.standing.commands import (
+    make_command_formatter,
+)
+from rke2_acceptance.records.standing.decision import compute_standing
+from rke2_acceptance.records.standing.remaining import find_waiting_phase
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping, Sequence
@@ -201,9 +205,7 @@ def _count_further_missed_nodes(run: LoggedRun, records: Sequence[GateRecord]) -
 
 def _build_nothing_measured_card(drill_ids: Sequence[str], log: LogState) -> Card:
     """Return the card of a run that selected only drills, none of which was due."""
-    command = advice.make_command_formatter(log)(
-        f"--gate={','.join(drill_ids)}", "--authorize=NAME"
-    )
+    command = make_command_formatter(log)(f"--gate={','.join(drill_ids)}", "--authorize=NAME")
     step = advice.Advice(command, ["only if you want to repeat these drills:"])
     headline = "nothing was measured, because none of the selected drills is due"
     return Card(CardStatus.INCOMPLETE, "", headline, build_advice_rows(step))
@@ -239,7 +241,7 @@ def _build_success_card(records: Sequence[GateRecord], log: LogState, run: Logge
     if accepted := [record for record in (*records, *earlier) if record.acceptance]:
         card.status = CardStatus.ACCEPTED
         card.gate_names = format_gate_names(accepted)
-    elif len(phases) > 1 and any(record.adopted for record in records):
+    elif len(phases) > 1 and _is_adoption(run, records):
         card.status = CardStatus.ADOPTED
     elif verdicts and not is_complete:
         card.status = CardStatus.GREEN
@@ -253,29 +255,31 @@ def _build_success_card(records: Sequence[GateRecord], log: LogState, run: Logge
     standing = compute_standing(log) if phases else None
     step = standing.next_step if standing else None
     if skipped:
-        statuses = list_gate_statuses(log)
-        drills = _list_due_drills(skipped, statuses, log)
+        drills = _list_due_drills(skipped, standing.statuses, log) if standing else []
         not_run = f"{format_count(len(skipped), 'drill')} not run without --authorize=NAME."
         card.status = CardStatus.UNAUTHORIZED
         card.gate_names = ", ".join(skipped)
         card.headline = f"{_format_due_drills(drills, log) if drills else not_run} {card.headline}"
-        if drills and not (
-            advice.list_open_problems(statuses, log)
-            or advice.get_drill_advice(log)
-            or advice.find_step_to_adopt(log)
-        ):
-            step = advice.Advice(
-                advice.make_command_formatter(log)(*advice.build_selection_options(graph, drills))
-            )
         first = next(iter(skipped.values()))
+        # The next step shows how to authorize a drill only if nothing else has to come first.
+        is_later = bool(drills) and not (step and drills[0].id in step.gate_ids)
         if not verdicts:
             card.headline = to_single_line(first.summary)
-        elif FindingCode.NOT_AUTHORIZED not in get_finding_codes(first):
+        elif is_later or FindingCode.NOT_AUTHORIZED not in get_finding_codes(first):
             card.rows["why"] = [to_single_line(first.summary)]
     card.rows |= build_advice_rows(step)
     if standing and not (step or skipped or graph.optional_gate_ids):
         card.rows["status"] = [standing.format_closing_line()]
     return card
+
+
+def _is_adoption(run: LoggedRun, records: Sequence[GateRecord]) -> bool:
+    """Return whether the run has adopted a gate, and not just reused an adoption's statement."""
+    adopting = as_list(run.start and run.start.fields.get("adopting"))
+    return any(
+        record.adopted and (record.gate in adopting or record.verdict is Verdict.DEFERRED)
+        for record in records
+    )
 
 
 def list_worst_records(records: Iterable[GateRecord]) -> list[GateRecord]:
@@ -346,10 +350,8 @@ def _covers_entire_phases(keys: set[str], graph: TaskGraph) -> bool:
 
 def _format_due_drills(drills: Sequence[gates.Gate], log: LogState) -> str:
     """Return a sentence such as `2 drills are still due before F6.`."""
-    phase = log.build_graph().find_blocked_step(drills[0])
-    deadline = ""
-    if phase and not log.rules.is_past(phase, has_workers=log.current.has_workers):
-        deadline = f" before {phase.value}"
+    phase = find_waiting_phase(drills[0], log)
+    deadline = f" before {phase.value}" if phase else ""
     verb = "are" if drills[1:] else "is"
     return f"{format_count(len(drills), 'drill')} {verb} still due{deadline}."
 

@@ -22,7 +22,7 @@ NO_INVENTORY_MESSAGE: Final = (
     f"no target: name the cluster with --inventory=PATH, $RKE2_INVENTORY or {DEFAULT_INVENTORY}\n"
     f"To check a running cluster without an inventory: {COMMAND_NAME} health --ssh HOST\n"
     f"To check it without SSH: {COMMAND_NAME} health --kubeconfig FILE\n"
-    "To rehearse without a cluster: --lab"
+    f"To rehearse without a cluster: {COMMAND_NAME} health --lab"
 )
 FIXTURES_PACKAGE: Final = "rke2_acceptance._fixtures"
 """The private name under which the files of `fixtures/` are loaded."""
@@ -139,6 +139,21 @@ def list_custom_paths(config: pytest.Config) -> list[Path]:
             path.is_relative_to(SUITE_DIR / directory) for directory in _SUITE_TEST_DIRECTORIES
         )
     ]
+
+
+def names_only_gate_paths(config: pytest.Config) -> bool:
+    """Return whether each path on the command line is a part of the suite without health checks."""
+    tests = SUITE_DIR / "tests"
+    return config.args_source is pytest.Config.ArgsSource.ARGS and all(
+        tests in path.parents and not path.is_relative_to(tests / "health")
+        for path in _resolve_path_arguments(config)
+    )
+
+
+def is_typed(config: pytest.Config, name: str) -> bool:
+    """Return whether a prefixed option is on the command line, rather than only in `addopts`."""
+    words = {str(word).partition("=")[0] for word in config.invocation_params.args}
+    return not words.isdisjoint({name, f"--rke2-{name.removeprefix('--')}"})
 
 
 def _resolve_path_arguments(config: pytest.Config) -> list[Path]:

@@ -354,6 +354,7 @@ class ServerGuard:
             )
         limits = self.cluster.limits
         shutdown_deadline = Deadline.after(limits.server_stop)
+        awaits_shutdown = bool(self._old_boot_ids or self._boot_ids_before_power_off)
         warnings: list[str] = []
 
         def check_servers() -> str:
@@ -363,13 +364,17 @@ class ServerGuard:
                 return format_findings(pending)
             # The reboot may have been conditional, cancelled, or scheduled for later.
             warnings.extend(pending)
-            return self._check_servers(warnings)
+            problems = self._check_servers(warnings)
+            if problems or shutdown_deadline.expired:
+                return problems
+            # A command also returns before its power-off, which must not go unreported.
+            return format_findings(self._list_pending_power_offs())
 
         def wait() -> None:
             poll_until(
                 check_servers,
                 lambda problems: not problems,
-                within=limits.peer_rejoin + (limits.reboot if self._old_boot_ids else 0),
+                within=limits.peer_rejoin + (limits.reboot if awaits_shutdown else 0),
                 every=limits.vip_poll,
                 description="the nodes are as healthy as before",
                 on_wait=on_wait,

@@ -13,6 +13,7 @@ from rke2_acceptance.components.ceph.csi.volume_lifecycle import VolumeLifecycle
 from rke2_acceptance.components.secrets.at_rest import ProbeSecret
 from rke2_acceptance.drills.sandbox.sandbox import Sandbox
 from rke2_acceptance.records.applylog.record import LineKind, LogLine
+from rke2_acceptance.records.applylog.state.disruptions import Disruptions
 from rke2_acceptance.session.leftovers.objects import remove_leftover_namespaces
 
 if TYPE_CHECKING:
@@ -57,7 +58,8 @@ def open_network_sandbox(run: Run, wait: Wait) -> Iterator[Sandbox]:
 
 def open_test_volume(run: Run, wait: Wait) -> AbstractContextManager[VolumeLifecycle]:
     """Return a context manager for the shared test volume, which removes what remains."""
-    lifecycle = VolumeLifecycle(_create_sandbox(run, wait, run.graph.rules.test_volume_name))
+    sandbox = _create_sandbox(run, wait, run.graph.rules.test_volume_name)
+    lifecycle = VolumeLifecycle(sandbox, Disruptions(run.ledger.read, run.cluster).has_any)
     return _remove_on_exit(run, lifecycle, lifecycle.close)
 
 

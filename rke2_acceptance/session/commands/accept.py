@@ -20,10 +20,11 @@ from rke2_acceptance.records.applylog.record import (
 )
 from rke2_acceptance.records.applylog.state import acceptances
 from rke2_acceptance.records.applylog.state.log_state import LogState
-from rke2_acceptance.records.report import advice, layout
+from rke2_acceptance.records.report import layout
 from rke2_acceptance.records.report.cards import Card, CardStatus, build_advice_rows
 from rke2_acceptance.records.report.findings import summarize_findings
 from rke2_acceptance.records.report.pages.render import write_log_page
+from rke2_acceptance.records.standing.decision import compute_standing
 from rke2_acceptance.session import startup, target
 from rke2_acceptance.session.arguments import parsing
 from rke2_acceptance.session.fault_identities import is_comparable
@@ -52,8 +53,7 @@ def run_accept_command(config: pytest.Config) -> bool:
         pytest.exit(run.log_error, EXIT_LOG_UNWRITABLE)
     try:
         log = run.read_log_with_running_drills()
-        step = advice.get_advice(run.gate_statuses.list_statuses(), log)
-        cards[-1].follow_up = build_advice_rows(step)
+        cards[-1].follow_up = build_advice_rows(compute_standing(log).next_step)
         page = write_log_page(run.ledger.folder, log, datetime.now(UTC))
         cards[-1].follow_up["report"] = [str(page)]
     except LedgerError as error:

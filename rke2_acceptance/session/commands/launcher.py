@@ -17,7 +17,8 @@ from _pytest.config import get_config
 
 from rke2_acceptance.common.messages.argument_errors import RejectedArgumentsError
 from rke2_acceptance.common.messages.exhaustion import describe_exhaustion
-from rke2_acceptance.common.workstation.installation import SUITE_DIR
+from rke2_acceptance.common.messages.text import find_similar
+from rke2_acceptance.common.workstation.installation import COMMAND_NAME, SUITE_DIR
 from rke2_acceptance.session.checks import user_config
 
 if TYPE_CHECKING:
@@ -25,6 +26,9 @@ if TYPE_CHECKING:
 
 _PLUGIN_FLAGS: Final = ("--self-contained-html", "--sudo")
 """The flags of the pytest plugins that the suite depends on."""
+_UNKNOWN_MARKER: Final = re.compile(
+    r"(?P<problem>Unknown marker\(s\) in '-m' expression: (?P<first>\w*).*\.) Use 'pytest"
+)
 
 
 @cache
@@ -56,6 +60,22 @@ def pytest_cmdline_parse() -> Generator[None, pytest.Config, pytest.Config]:
         if match := re.match(r"usage: .*?: error: ([^\n]*)", str(error), re.DOTALL):
             raise RejectedArgumentsError(match[1]) from None
         raise
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_collection_modifyitems(config: pytest.Config) -> Generator[None]:
+    """Suggest the marker that was meant. pytest's own advice names a command that may be absent."""
+    try:
+        return (yield)
+    except pytest.UsageError as error:
+        match = _UNKNOWN_MARKER.match(str(error))
+        if match is None:
+            raise
+        markers = [re.split("[:(]", line)[0] for line in config.getini("markers")]
+        similar = find_similar(match["first"], markers)
+        advice = f"Did you mean {similar}? " if similar else ""
+        advice += f"`{COMMAND_NAME} --markers` lists them all."
+        raise pytest.UsageError(f"{match['problem']} {advice}") from None
 
 
 @pytest.hookimpl(tryfirst=True)

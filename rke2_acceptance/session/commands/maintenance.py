@@ -31,7 +31,7 @@ from rke2_acceptance.records.applylog.state.drills import (
     find_running_drills,
     find_unfinished_drills,
 )
-from rke2_acceptance.records.report.advice import add_target_options, parse_target_options
+from rke2_acceptance.records.standing.commands import add_target_options, parse_target_options
 from rke2_acceptance.session import target
 from rke2_acceptance.session.leftovers import restore_drill, unfinished_drills
 from rke2_acceptance.session.leftovers.objects import may_be_running

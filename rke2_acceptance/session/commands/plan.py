@@ -36,7 +36,7 @@ from rke2_acceptance.session.commands.dry_run import PlanSection, build_plan_sec
 from rke2_acceptance.session.commands.plan_summary import format_summary
 from rke2_acceptance.session.health.settings import LEFT_OUT_CHECKS
 from rke2_acceptance.session.marks import CUSTOM_CHECK, get_gate, get_gate_key
-from rke2_acceptance.session.order import attesting
+from rke2_acceptance.session.order import attesting, withdrawals
 from rke2_acceptance.session.state import CLUSTER, LEFT_OUT_GATES
 
 if TYPE_CHECKING:
@@ -77,6 +77,16 @@ def _list_attested_items(config: pytest.Config, items: Sequence[pytest.Item]) ->
     ]
 
 
+def _list_withdrawn_items(config: pytest.Config, items: Sequence[pytest.Item]) -> list[pytest.Item]:
+    """Return the gates whose attestations are withdrawn, which do not run."""
+    texts = attesting.parse_attest_options(config.option.attest)
+    return [
+        item
+        for item in items
+        if (gate := get_gate(item)) and withdrawals.is_withdrawal(texts.get(gate.id, ""))
+    ]
+
+
 def format_plan(config: pytest.Config, items: Sequence[pytest.Item]) -> Iterator[str]:
     """Yield the lines of the plan, gate by gate."""
     cluster = config.stash[CLUSTER]
@@ -88,6 +98,9 @@ def format_plan(config: pytest.Config, items: Sequence[pytest.Item]) -> Iterator
     for text in format_left_out(list_left_out(left_out_checks, ())):
         yield f"left out: {text}"
     opening = [_plan_requirements(cluster, items)] if config.option.adopt else []
+    if withdrawn := _list_withdrawn_items(config, items):
+        items = [item for item in items if item not in withdrawn]
+        yield f"attestation withdrawn: {', '.join(map(get_gate_key, withdrawn))}"
     attested = _list_attested_items(config, items)
     if attested or config.option.adopt:
         items = [item for item in items if item not in attested]

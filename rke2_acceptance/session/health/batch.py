@@ -13,6 +13,7 @@ from rke2_acceptance.operations.health.context import HealthContext
 from rke2_acceptance.operations.health.registry import list_run_checks, run_health_check
 from rke2_acceptance.operations.health.rolls import OpenRoll
 from rke2_acceptance.operations.health.skipped import list_excused_nodes
+from rke2_acceptance.records.applylog.state.disruptions import Disruptions
 from rke2_acceptance.records.applylog.state.drills import find_running_drills
 from rke2_acceptance.records.report.problems import group_by_cause
 from rke2_acceptance.session.arguments import invocation
@@ -59,6 +60,7 @@ class HealthBatch:
             drill_count=log.health.count_drills(key),
             reboots=list_planned_reboots(log.rolls),
             restores=list_restore_periods(log.restores.by_id.values()),
+            was_disrupted=Disruptions(run.ledger.read, run.cluster).has_any,
             running_drills=self.running_drills,
             roll=self.roll,
             skipped=list_excused_nodes(self.roll, run.cluster.limits, self.answered),

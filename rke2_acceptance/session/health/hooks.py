@@ -101,8 +101,9 @@ def pytest_cmdline_main(config: pytest.Config) -> Generator[None, int, int]:
 
 
 def _monitor_health(config: pytest.Config) -> Generator[None, int, int]:
-    """Monitor a health run. Any health option implies `-m health`."""
-    if settings.list_given_options(config) and not config.option.markexpr:
+    """Monitor a health run. A health option implies `-m health`, unless gates are selected."""
+    if settings.implies_health(config):
+        config.stash[settings.IMPLYING_OPTION] = settings.list_given_options(config)[0]
         config.option.markexpr = "health"
     settings.unify_json_options(config)
     health_options = settings.list_given_options(config)
@@ -123,9 +124,24 @@ def _monitor_health(config: pytest.Config) -> Generator[None, int, int]:
 def pytest_collection_finish(session: pytest.Session) -> None:
     """Leave out the checks that do not apply, once the session has selected its tests."""
     stash = session.config.stash
+    _report_missing_gates(session)
     if CLUSTER in stash and any(
         item.get_closest_marker("health_check") for item in stash.get(SELECTED_ITEMS, ())
     ):
         from rke2_acceptance.session.health.left_out import deselect_inapplicable_checks
 
         deselect_inapplicable_checks(session)
+
+
+def _report_missing_gates(session: pytest.Session) -> None:
+    """Refuse a run whose options exclude each other, or warn if it still has other tests."""
+    reason = settings.explain_missing_gates(session.config)
+    if not reason or session.testsfailed:
+        return
+    if not session.items:
+        raise pytest.UsageError(reason)
+    if session.config.option.gate:
+        from rke2_acceptance.session.marks import get_gate
+
+        if not any(map(get_gate, session.items)):
+            sys.stderr.write(f"warning: {reason}\n")

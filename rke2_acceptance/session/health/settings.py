@@ -27,6 +27,8 @@ from rke2_acceptance.session.arguments.options import (
 from rke2_acceptance.session.rolls.options import parse_marker
 
 UNKNOWN_OPTIONS: Final = pytest.StashKey[list[str]]()
+IMPLYING_OPTION: Final = pytest.StashKey[str]()
+"""The first health option, if it has selected the health checks in place of `-m health`."""
 LEFT_OUT_CHECKS: Final = pytest.StashKey[Mapping[str, str]]()
 """The reason why each selected check that does not apply to the cluster was left out, by id."""
 _STEP_OPTIONS: Final = {"upgrade_check": ("--format", "--fail-on"), "restore_status": ("--format",)}
@@ -45,6 +47,38 @@ def list_given_options(config: pytest.Config) -> list[str]:
 def selects_health(config: pytest.Config) -> bool:
     """Return whether `-m` asks for the health checks."""
     return _HEALTH_MARKER.search(config.option.markexpr) is not None
+
+
+def implies_health(config: pytest.Config) -> bool:
+    """Return whether a health option selects the health checks, because nothing else is selected.
+
+    Otherwise `require_valid_health_options` says where that option applies.
+    """
+    option = config.option
+    given = list_given_options(config)
+    if option.markexpr or not given:
+        return False
+    if invocation.is_api_only(config):
+        # The checks of a kubeconfig's options explain better why such a run has no gates.
+        return True
+    if invocation.list_command_options(config):
+        # A command such as `--ping` selects no tests, so the option does no harm.
+        return True
+    names_only_gates = option.gate and not invocation.list_custom_paths(config)
+    return not (names_only_gates or option.adopt or invocation.names_only_gate_paths(config))
+
+
+def explain_missing_gates(config: pytest.Config) -> str:
+    """Return why a run of health or of another kind has no gate, if an option has asked for one."""
+    option = config.option
+    if IMPLYING_OPTION in config.stash:
+        name = config.stash[IMPLYING_OPTION]
+        # `-k` may also be meant to narrow the checks that these two options name.
+        if option.gate or (option.keyword and name not in {"--check", "--skip-check"}):
+            return f"{name} applies only to {_list_commands_with(name)}, so it selects no gate"
+    elif option.gate and (selects_health(config) or list_selected_kinds(option.markexpr)):
+        return "--gate applies only to the runbook's gates, and -m selects none of those it names"
+    return ""
 
 
 def list_options_of_selection(markexpr: str) -> list[str]:

@@ -67,7 +67,10 @@ def recover_aborted_restore(context: DrillContext, drill: UnfinishedDrill) -> li
         return format_notes(
             headline,
             *map(summarize_finding, split_into_findings(error)),
-            hint=Hint(f"bring {first.name} back online"),
+            hint=Hint(
+                f"bring {first.name} back online; if it is gone for good, start no other server, "
+                "and call the lead, who decides on a rollback"
+            ),
         )
     context.log("no reset began", state="done", host=first.name, freed=True)
     recovery = Recovery(context)

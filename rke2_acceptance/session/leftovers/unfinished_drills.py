@@ -43,7 +43,7 @@ from rke2_acceptance.records.applylog.state.drills import (
     find_running_drills,
     find_unfinished_drills,
 )
-from rke2_acceptance.records.report.drill_advice import build_unlock_options, describe_leftover
+from rke2_acceptance.records.standing.drill_advice import build_unlock_options, describe_leftover
 from rke2_acceptance.session.leftovers.objects import may_be_running
 from rke2_acceptance.session.leftovers.restore_drill import recover_aborted_restore
 from rke2_acceptance.session.leftovers.undo_context import create_undo_context

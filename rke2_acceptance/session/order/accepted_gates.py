@@ -10,15 +10,18 @@ from rke2_acceptance.records.applylog.declarations import DIGEST_FACT
 from rke2_acceptance.records.applylog.errors import LedgerError
 from rke2_acceptance.records.applylog.state import acceptances
 from rke2_acceptance.records.applylog.state.gate_status import StatusEvaluator
-from rke2_acceptance.records.report.advice import make_command_formatter
+from rke2_acceptance.records.standing.commands import make_command_formatter
+from rke2_acceptance.session.earlier_wordings import list_earlier_versions
 from rke2_acceptance.session.fault_identities import describe_change
 from rke2_acceptance.session.outcomes import decide_verdict
 from rke2_acceptance.session.records import serialize_failure
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator
+    from collections.abc import Iterator, Mapping
 
+    from rke2_acceptance.cluster.inventory.cluster import Cluster
     from rke2_acceptance.procedures.model.gate import Gate
+    from rke2_acceptance.records.applylog.canonical_json import JSON
     from rke2_acceptance.records.applylog.record import Acceptance, GateRecord
     from rke2_acceptance.session.outcomes import GateAttempt
     from rke2_acceptance.session.run_state import RunState
@@ -53,7 +56,7 @@ def _list_differences(
         yield "the gate was interrupted"
     if result.verdict is not earlier.measured_verdict:
         yield "its findings have changed"
-    if change := describe_change(earlier.found, result.found):
+    if change := describe_changed_faults(earlier.found, attempt, run.cluster):
         yield change
     if acceptances.get_plan_digest(attempt.facts) != acceptances.get_plan_digest(earlier.facts):
         yield "it was given for a plan with another SHA-256"
@@ -64,6 +67,15 @@ def _list_differences(
         yield "the accepted verdict no longer counts"
     if attempt.gate.drill and not acceptances.has_recovered(attempt.gate, run.ledger.read()):
         yield "the cluster has not recovered"
+
+
+def describe_changed_faults(
+    accepted: Mapping[str, JSON], attempt: GateAttempt, cluster: Cluster
+) -> str:
+    """Return why the accepted faults do not cover the attempt's in any release's words, or ""."""
+    change = describe_change(accepted, serialize_failure(attempt, cluster))
+    earlier = (serialize_failure(version, cluster) for version in list_earlier_versions(attempt))
+    return change if change and all(describe_change(accepted, found) for found in earlier) else ""
 
 
 def find_restore_obstacle(run: RunState, gate: Gate) -> Finding | None:

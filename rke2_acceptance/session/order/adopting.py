@@ -12,16 +12,17 @@ from rke2_acceptance.components.nodes.identity import Identity
 from rke2_acceptance.procedures.gates import Gate, list_gates
 from rke2_acceptance.records.applylog.record import LineKind
 from rke2_acceptance.records.applylog.state.valid_records import was_measured
-from rke2_acceptance.records.report.advice import (
+from rke2_acceptance.records.report.impact import describe_drill_impact
+from rke2_acceptance.records.standing.advice import (
     ADD_ONS_FACT,
     find_step_to_adopt,
     list_adoption_steps,
-    make_command_formatter,
 )
-from rke2_acceptance.records.report.impact import describe_drill_impact
+from rke2_acceptance.records.standing.commands import make_command_formatter
 from rke2_acceptance.session.arguments import invocation
 from rke2_acceptance.session.marks import get_gate, get_gate_key
 from rke2_acceptance.session.outcomes import NotRunError
+from rke2_acceptance.session.output.terminal import NOTHING_RUN_MESSAGE
 
 if TYPE_CHECKING:
     from rke2_acceptance.procedures.model.gate import Step
@@ -31,6 +32,10 @@ if TYPE_CHECKING:
 
 ADOPTION: Final[pytest.StashKey[dict[str, AdoptedGate]]] = pytest.StashKey()
 _SKIP_TEST_BODY: Final = pytest.StashKey[bool]()
+_NOTHING_TO_ADOPT: Final = (
+    "Nothing was adopted, because this log has measured these gates itself. "
+    "An adoption never replaces a measured verdict."
+)
 
 
 def select_adopted_gates(config: pytest.Config) -> None:
@@ -69,6 +74,7 @@ def exclude_measured_gates(session: pytest.Session, log: LogState) -> None:
             continue
         if log.current.records[key].verdict in {Verdict.PASS, Verdict.ACCEPTED}:
             session.items.remove(item)
+            session.config.stash[NOTHING_RUN_MESSAGE] = _NOTHING_TO_ADOPT
         elif not gate.needs_authorization:
             del session.config.stash[ADOPTION][gate.id]
 

@@ -18,13 +18,16 @@ from rke2_acceptance.procedures.gates import Gate, get_gate, is_verdict_reusable
 from rke2_acceptance.records.applylog.canonical_json import parse_timestamp
 from rke2_acceptance.records.applylog.describe import ATTESTATION_FACT
 from rke2_acceptance.records.applylog.state.attestation_requests import get_request, list_requests
+from rke2_acceptance.records.applylog.state.history import list_gate_records
 from rke2_acceptance.records.applylog.state.valid_records import was_measured
-from rke2_acceptance.records.report import advice
+from rke2_acceptance.records.standing import advice
+from rke2_acceptance.records.standing.commands import build_rerun_options, make_command_formatter
 from rke2_acceptance.session.arguments.parsing import (
     clean_option_text,
     parse_gate_ids,
     parse_required_text,
 )
+from rke2_acceptance.session.order import withdrawals
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Iterable, Iterator, Mapping
@@ -44,7 +47,7 @@ def _usage_error(gate_id: str, reason: str) -> pytest.UsageError:
 
 
 def parse_attest_options(statements: Iterable[str]) -> dict[str, str]:
-    """Return the text of `--attest` for each gate id.
+    """Return the text of `--attest` for each gate id, including those that withdraw one.
 
     Raises:
         pytest.UsageError: A value is malformed, or its gate is repeated or accepts no attestation.
@@ -61,6 +64,9 @@ def parse_attest_options(statements: Iterable[str]) -> dict[str, str]:
         )
         if other_gates:
             raise _usage_error(gate.id, "needs its own --attest: each attestation covers one gate")
+        if withdrawals.is_withdrawal(text):
+            withdrawals.require_withdrawable(gate)
+            withdrawals.parse_reason(gate.id, text)
         if gate.needs_authorization and gate.attested:
             raise _usage_error(gate.id, "is attested by --authorize=NAME")
         if not gate.accepts_attestation:
@@ -74,15 +80,17 @@ def parse_attest_options(statements: Iterable[str]) -> dict[str, str]:
 
 
 def require_statements_usable(
-    attested_ids: Iterable[str], selected_ids: set[str], cluster: Cluster | None
+    texts: Mapping[str, str], selected_ids: set[str], cluster: Cluster | None
 ) -> None:
     """Raise `UsageError` for an attestation that would be ignored.
 
     That is the case if its gate is not selected, or the inventory allows it to be measured.
     """
-    for gate in map(get_gate, attested_ids):
+    for gate in map(get_gate, texts):
         if gate.id not in selected_ids:
             raise _usage_error(gate.id, f"is not selected; add --gate={gate.id}")
+        if withdrawals.is_withdrawal(texts[gate.id]):
+            continue
         if cluster and gate.list_items_to_attest and not gate.list_items_to_attest(cluster):
             reason = f"{cluster.source.name} gives access to all of it"
             raise _usage_error(gate.id, f"is measured, because {reason}; remove --attest")
@@ -142,8 +150,8 @@ def require_requests_answered(
             uses_earlier_measurement(gate, selected_ids) and not get_request(record)
         ):
             state = f"is {record.measured_verdict}" if record else "has no valid result"
-            options = advice.build_rerun_options(log.build_graph(), [gate])
-            command = advice.make_command_formatter(log, for_gates=True)(*options)
+            options = build_rerun_options(log.build_graph(), [gate])
+            command = make_command_formatter(log, for_gates=True)(*options)
             raise _usage_error(
                 gate.id,
                 f"{state} in this log, and can be attested only after a run that asks for it\n"
@@ -176,7 +184,12 @@ def require_answer(
     """
     if request is None:
         raise InconclusiveError(Finding(f"{gate.id} has measured nothing that could be attested"))
-    recorded = (get_recorded_statement(record) for _, record in list_requests(log, gate.id))
+    standing_seqs = {record.seq for record in list_gate_records(log.lines, gate.id)}
+    recorded = (
+        get_recorded_statement(record)
+        for _, record in list_requests(log, gate.id)
+        if record.seq in standing_seqs
+    )
     for statement in (given, *recorded):
         if statement and _answers_request(gate.id, statement.text, request.scope, log):
             return statement

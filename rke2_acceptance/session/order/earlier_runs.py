@@ -8,7 +8,7 @@ from rke2_acceptance.cluster.queries.finding_codes import FindingCode
 from rke2_acceptance.cluster.queries.findings import Finding
 from rke2_acceptance.common.findings.verdicts import InconclusiveError, Verdict
 from rke2_acceptance.records.applylog.record import LineKind
-from rke2_acceptance.records.applylog.state.history import parse_gate_record
+from rke2_acceptance.records.applylog.state.history import list_gate_records
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping
@@ -31,9 +31,7 @@ def list_gate_history(
     if not identity:
         return []
     history: list[Mapping[str, Any]] = []
-    for record in map(parse_gate_record, lines):
-        if record is None or record.gate != gate_id:
-            continue
+    for record in list_gate_records(lines, gate_id):
         if record.measured_verdict.satisfies_dependents and record.identity == identity:
             history.append(record.facts)
         elif record.measured_verdict is Verdict.FAIL and record.identity in {None, identity}:

@@ -28,8 +28,9 @@ def pytest_rke2_phase_starting(
 ) -> Generator[None, list[str], list[str]]:
     """Remember how far the lab has moved."""
     left_phases = yield
-    for name in left_phases:
-        steps = {step.value.lower(): step for step in list_steps()}
+    steps = {step.value.lower(): step for step in list_steps()}
+    # Checks are no phase. They move the lab no further than phase B, which skips nothing.
+    for name in left_phases if phase in steps else ():
         first = config.stash[_MOVE][0] if _MOVE in config.stash else steps[name.lower()]
         config.stash[_MOVE] = (first, steps[phase.lower()])
     return left_phases

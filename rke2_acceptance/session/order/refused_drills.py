@@ -9,7 +9,7 @@ from rke2_acceptance.cluster.queries.milestones import (
     ARMING,
     DISARMING,
     HEALTH_BEFORE,
-    LOCKING,
+    PREPARATIONS,
     RUNNING_TEST,
 )
 from rke2_acceptance.common.findings.verdicts import CheckFailedError, InconclusiveError, Verdict
@@ -29,7 +29,7 @@ if TYPE_CHECKING:
 def keeps_earlier_verdict(run: RunState, attempt: GateAttempt) -> bool:
     """Return whether the attempt is a refused drill whose earlier PASS or attestation stands."""
     steps = _find_steps_of_repeated_drill(run, attempt) if attempt.drill_admitted else None
-    if steps is None or not _get_sent_titles(steps) <= {LOCKING, RUNNING_TEST}:
+    if steps is None or not _get_sent_titles(steps) <= {*PREPARATIONS, RUNNING_TEST}:
         return False
     return _is_refused_by_suite(run, attempt, was_unhealthy=(HEALTH_BEFORE, "failed") in steps)
 
@@ -51,7 +51,7 @@ def was_cancelled(run: RunState, attempt: GateAttempt, drills: DrillManager) -> 
         return False
     sent = _get_sent_titles(steps)
     has_timer = not sent.isdisjoint({ARMING, DISARMING}) and (DISARMING, "done") not in steps
-    return sent <= {LOCKING, ARMING, DISARMING} and not has_timer
+    return sent <= {*PREPARATIONS, ARMING, DISARMING} and not has_timer
 
 
 def _find_steps_of_repeated_drill(

@@ -21,18 +21,14 @@ from rke2_acceptance.drills.notes import OBSERVED_LABEL, LabeledNote
 from rke2_acceptance.procedures import gates
 from rke2_acceptance.records.applylog.describe import Attestation
 from rke2_acceptance.records.applylog.escaping import to_single_line
+from rke2_acceptance.records.applylog.findings import format_finding_headline, get_record_findings
 from rke2_acceptance.records.applylog.health.results import is_left_out
 from rke2_acceptance.records.applylog.legacy_text import get_finding_codes
 from rke2_acceptance.records.applylog.redaction.redact import redact
 from rke2_acceptance.records.applylog.restore import ACCEPTED
 from rke2_acceptance.records.report import layout
-from rke2_acceptance.records.report.advice import add_target_options, parse_target_options
 from rke2_acceptance.records.report.cards import CardStatus, format_gate_names
-from rke2_acceptance.records.report.findings import (
-    as_list,
-    format_finding_headline,
-    get_record_findings,
-)
+from rke2_acceptance.records.report.findings import as_list
 from rke2_acceptance.records.report.left_out import explain_unmeasured, format_left_out_lines
 from rke2_acceptance.records.report.run_summary import (
     NOT_DUE,
@@ -44,7 +40,8 @@ from rke2_acceptance.records.report.run_summary import (
     list_vip_holders,
     list_worst_records,
 )
-from rke2_acceptance.records.report.standing import compute_standing
+from rke2_acceptance.records.standing.commands import add_target_options, parse_target_options
+from rke2_acceptance.records.standing.decision import compute_standing
 from rke2_acceptance.session.checks import tracebacks
 from rke2_acceptance.session.output import run_summary
 from rke2_acceptance.session.state import INVENTORY_SOURCE, REPORT_ERRORS
@@ -402,9 +399,8 @@ class Screen:
         # Several cards exceed one screen anyway, so the gates that passed keep one line.
         max_rows = max(max_lines - len(card_lines), 1 if summary.cards[1:] else 0)
         is_abridged = worst.records and not self._is_unabridged
-        self._row_buffer.flush_rows(
-            max_rows if is_abridged else None, format_verdict_counts(run.verdicts.values())
-        )
+        total = format_verdict_counts(map(get_counted_result, list_worst_records(run.records)))
+        self._row_buffer.flush_rows(max_rows if is_abridged else None, total)
         source_lines = list(tracebacks.format_requested_tracebacks(self._config))
         self._write([*source_lines, *before, *card_lines, *after])
 
@@ -418,7 +414,7 @@ class Screen:
         hides_open_item = standing.open_items and not summary.cards[0].records
         if hides_open_item or standing.progress.first_met_at or phases == set(graph.steps):
             text = standing.format_summary(is_brief=phases != set(graph.steps))
-            yield from layout.wrap_text("dod: ", text)
+            yield from layout.wrap_text("", f"Definition of Done: {text}")
 
     def _format_summary_preamble(self, summary: run_summary.RunSummary) -> Iterator[str]:
         """Yield the lines between the rows and the result, such as the blocked gates."""

@@ -2,6 +2,7 @@
 
 The lab answers such a command as a host without that software would, which says nothing about the
 user's hosts. It also marks the command in its log, where no `except` in the test can hide it.
+A custom check keeps its verdict, and only says what the lab lacks.
 """
 
 from __future__ import annotations
@@ -21,16 +22,23 @@ from rke2_acceptance.drills.recovery import UndoFailedError
 from rke2_acceptance.records.applylog.redaction.redact import redact
 from rke2_acceptance.records.applylog.redaction.secret_names import REDACTED_MARKER
 from rke2_acceptance.session.interrupt_hooks import get_run
-from rke2_acceptance.session.marks import get_gate
+from rke2_acceptance.session.marks import CUSTOM_CHECK, get_gate
 from rke2_acceptance.session.state import RUN
 
 if TYPE_CHECKING:
     from collections.abc import Generator, Iterator
 
+    from rke2_acceptance.procedures.model.gate import Gate
+    from rke2_acceptance.session.run import Run
+
 _FIXTURE_GAPS: Final[pytest.StashKey[dict[str, _Gaps]]] = pytest.StashKey()
 _QUESTIONS: Final = pytest.StashKey[dict[Finding, list[str]]]()
 _QUESTION: Final = re.compile(
     r"\b(?:command -v|which|type|dpkg-query|dpkg -[ls]|systemctl (?:is-\w+|show|status)) [^;&|\n]*"
+)
+_FILE_QUERY: Final = re.compile(r"\b(?:stat|test|cat|ls|grep) ")
+_ONLY_RKE2: Final = (
+    "the lab simulates only RKE2, so it lacks files, packages and services that your hosts may have"
 )
 _API_REQUEST: Final = re.compile(r"(GET|POST|PUT|PATCH|DELETE) /\S*")
 _RESOURCE_REQUEST: Final = re.compile(
@@ -186,6 +194,33 @@ def _override_outcome(item: pytest.Item) -> Iterator[_Gaps]:
         raise InconclusiveError(format_findings(dict.fromkeys(findings)))
 
 
+@contextmanager
+def _explain_gaps_of_check(check: Gate, run: Run) -> Iterator[None]:
+    """Say if a custom check has not passed because of what the lab lacks. Its verdict stays."""
+    log = run.drills.lab_log
+    start = log.size
+    try:
+        yield
+    except (Exception, pytest.fail.Exception) as error:
+        # Only a user's checks have a path in their id. The lab simulates all that ours need.
+        entries = list(log.read_entries(start)) if "::" in check.id else []
+        if not entries:
+            raise
+        last = entries[-1]
+        if "unknown" in last and isinstance(error, InconclusiveError):
+            raise InconclusiveError(describe_unsimulated(last)) from None
+        if "unknown" in last or any(map(_is_command, last.get("absent", ()))):
+            run.add_note(f"{redact(check.id)}: {describe_unsimulated(last).observed}")
+        elif "absent" in last or (last["rc"] and _FILE_QUERY.search(last["command"])):
+            run.add_note(_ONLY_RKE2)
+        raise
+
+
+def _is_command(absent: str) -> bool:
+    """Return whether this description of what the lab lacks names a command."""
+    return absent.startswith("command ")
+
+
 @pytest.hookimpl(wrapper=True)
 def pytest_fixture_setup(
     fixturedef: pytest.FixtureDef[object], request: pytest.FixtureRequest
@@ -219,6 +254,9 @@ def pytest_runtest_setup(item: pytest.Item) -> Generator[None]:
 def pytest_runtest_call(item: pytest.Item) -> Generator[None]:
     """Make the gate UNKNOWN if this stage of its test uses something that is not simulated."""
     run = get_run(item)
+    if run and item.config.option.lab and CUSTOM_CHECK in item.stash:
+        with _explain_gaps_of_check(item.stash[CUSTOM_CHECK], run):
+            return (yield)
     if run is None or not _is_rehearsed(item):
         return (yield)
     with _override_outcome(item) as gaps, _collect_unsimulated(item.config, gaps):

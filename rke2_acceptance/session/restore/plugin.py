@@ -20,8 +20,8 @@ from rke2_acceptance.components.nodes.path_lookup import PathLookupClient
 from rke2_acceptance.operations.restore.attempt import Attempt, Workspace
 from rke2_acceptance.operations.restore.context import RestoreContext, RestoreRequest, RestoreRun
 from rke2_acceptance.records.applylog.restore import ACCEPTED, COMMANDS
-from rke2_acceptance.records.report.drill_advice import build_unlock_options
 from rke2_acceptance.records.report.findings import as_list
+from rke2_acceptance.records.standing.drill_advice import build_unlock_options
 from rke2_acceptance.session import marks, target
 from rke2_acceptance.session.outcomes import NotRunError
 from rke2_acceptance.session.output.sanitize import sanitize_output

@@ -15,7 +15,7 @@ from rke2_acceptance.operations.discovery.draft import Draft, build_draft
 from rke2_acceptance.operations.restore.attempt import Workspace
 from rke2_acceptance.operations.restore.commands import CommandFormatter
 from rke2_acceptance.operations.restore.sources import list_numbered_paths
-from rke2_acceptance.records.report.advice import parse_target_options
+from rke2_acceptance.records.standing.commands import parse_target_options
 from rke2_acceptance.session.state import CLIENT, CLUSTER
 
 if TYPE_CHECKING:

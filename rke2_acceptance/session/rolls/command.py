@@ -27,7 +27,7 @@ from rke2_acceptance.procedures.rolls.state import RELEASE_LABEL
 from rke2_acceptance.procedures.rolls.store import DamagedRollError, RollStore
 from rke2_acceptance.records.applylog.redaction.redact import redact
 from rke2_acceptance.records.report import rolls
-from rke2_acceptance.records.report.advice import parse_target_options
+from rke2_acceptance.records.standing.commands import parse_target_options
 from rke2_acceptance.session import startup, target
 from rke2_acceptance.session.arguments import invocation
 from rke2_acceptance.session.arguments.acceptances import split_acceptances

@@ -13,7 +13,7 @@ from rke2_acceptance.procedures.rolls.events import EventType, RollKind
 from rke2_acceptance.procedures.rolls.rules import order_nodes
 from rke2_acceptance.procedures.rolls.state import NodeProgress, Roll
 from rke2_acceptance.procedures.rolls.store import create_roll_id
-from rke2_acceptance.records.report.rolls import format_roll_title
+from rke2_acceptance.records.standing.rolls import format_roll_title
 
 if TYPE_CHECKING:
     from collections.abc import Iterable

@@ -11,7 +11,7 @@ from rke2_acceptance.operations.roll_checks.target import describe_versions
 from rke2_acceptance.procedures.model.repeatable import StepTasks
 from rke2_acceptance.procedures.rolls.events import RollKind
 from rke2_acceptance.procedures.rolls.rules import list_nodes_in_transition
-from rke2_acceptance.records.report.rolls import format_roll_title
+from rke2_acceptance.records.standing.rolls import format_roll_title
 from rke2_acceptance.session.health.settings import LEFT_OUT_CHECKS
 from rke2_acceptance.session.rolls import procedure, steps
 

@@ -21,7 +21,7 @@ from rke2_acceptance.common.messages.text import (
 from rke2_acceptance.common.workstation.installation import COMMAND_NAME, ROLL_TESTS, SUITE_DIR
 from rke2_acceptance.procedures.rolls.events import MAINTENANCE_KINDS, PARALLEL_KINDS, RollKind
 from rke2_acceptance.procedures.rolls.version import Rke2Version
-from rke2_acceptance.records.report.advice import parse_target_options
+from rke2_acceptance.records.standing.commands import parse_target_options
 from rke2_acceptance.session.arguments.parsing import clean_option_text, parse_required_text
 from rke2_acceptance.session.rolls.options import (
     GATE_OPTIONS,

@@ -26,6 +26,7 @@ from rke2_acceptance.records.applylog.errors import LedgerError
 from rke2_acceptance.records.applylog.health.history import HealthHistory
 from rke2_acceptance.records.applylog.health.results import is_left_out
 from rke2_acceptance.records.applylog.redaction.redact import redact
+from rke2_acceptance.records.applylog.state.disruptions import Disruptions
 from rke2_acceptance.records.applylog.state.drills import find_running_drills
 from rke2_acceptance.records.report import layout
 from rke2_acceptance.session import marks
@@ -420,5 +421,6 @@ def add_health_history(run: Run, roll: Roll, ctx: HealthContext) -> HealthContex
         drill_count=history.count_drills(ctx.check),
         reboots=list_planned_reboots(log.rolls),
         restores=list_restore_periods(log.restores.by_id.values()),
+        was_disrupted=Disruptions(run.ledger.read, run.cluster).has_any,
         running_drills=find_running_drills(run.ledger.folder, run.ledger.run),
     )

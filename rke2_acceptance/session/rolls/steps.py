@@ -27,8 +27,8 @@ from rke2_acceptance.procedures.rolls import rules
 from rke2_acceptance.procedures.rolls.events import EventType, RollKind
 from rke2_acceptance.procedures.rolls.rules import list_nodes_in_transition
 from rke2_acceptance.procedures.rolls.state import NodeStatus
+from rke2_acceptance.records.applylog.findings import format_finding_headline, get_record_findings
 from rke2_acceptance.records.applylog.record import LineKind
-from rke2_acceptance.records.report.findings import format_finding_headline, get_record_findings
 from rke2_acceptance.session.rolls import optional_gates, procedure
 from rke2_acceptance.session.rolls.procedure import RECORD_TITLE, STATE_TITLE
 from rke2_acceptance.session.rolls.shared_state import OutdatedDecisionError

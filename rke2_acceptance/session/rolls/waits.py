@@ -13,9 +13,9 @@ from rke2_acceptance.cluster.queries.progress import ProgressDetector
 from rke2_acceptance.common.findings.verdicts import CheckFailedError, InconclusiveError
 from rke2_acceptance.common.messages.text import format_count, format_duration, shorten
 from rke2_acceptance.records.applylog.escaping import to_single_line
+from rke2_acceptance.records.applylog.findings import format_finding_headline
 from rke2_acceptance.records.applylog.redaction.redact import redact
 from rke2_acceptance.records.report import layout
-from rke2_acceptance.records.report.findings import format_finding_headline
 
 if TYPE_CHECKING:
     from collections.abc import Callable

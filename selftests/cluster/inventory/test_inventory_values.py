@@ -125,3 +125,8 @@ def test_other_odd_numbers_of_control_planes_load(count, good, write):
     san = ", ".join(["10.72.0.20", *(f"10.72.0.{30 + i}" for i in range(1, count + 1))])
     rest = rest.replace("10.72.0.20, 10.72.0.21, 10.72.0.22, 10.72.0.23", san)
     assert len(load_inventory(write(f"{head}nodes:\n{nodes}{rest}")).control_planes) == count
+
+
+def test_a_label_may_have_an_empty_value(good, write):
+    cluster = load_inventory(write(good.replace("wetopi.io/role=platform", "wetopi.io/role=")))
+    assert cluster.worker_label == Label("wetopi.io/role", "")

@@ -191,4 +191,4 @@ def test_a_finding_keeps_its_form_in_the_log_and_in_a_checkpoint():
     record = GateRecord("H11", None, Verdict.PASS, "", datetime.now(UTC), 0.0, facts=facts)
     (finding,) = get_findings(record)
     assert (finding, finding.urgency) == ("a: / is full; next: df\nrm", Urgency.NODE_DOWN)
-    assert serialize_finding(pickle.loads(pickle.dumps(finding))) == row
+    assert serialize_finding(pickle.loads(pickle.dumps(finding))) == row | {"effects": [[]]}

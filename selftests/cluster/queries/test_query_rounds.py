@@ -59,7 +59,7 @@ def test_a_finding_keeps_its_parts_through_exceptions():
     assert reason == "cp02: no link, must have one; next: ip a; more"
     serialized = serialize_findings(format_findings([reason], "no drill", "3 s"))
     assert serialized == {
-        "findings": [log_fields | {"hint_label": "next"}, {"seen": "more"}],
+        "findings": [log_fields | {"hint_label": "next", "effects": [None]}, {"seen": "more"}],
         "consequence": "no drill",
         "since": "3 s",
     }

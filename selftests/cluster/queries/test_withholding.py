@@ -23,3 +23,12 @@ def test_other_fields_are_kept():
 def test_fields_are_withheld_from_truncated_or_prefixed_json(prefix, end, indent):
     text = prefix + json.dumps(ITEM, indent=indent)[:end]
     assert "tul" not in withhold_user_fields(text.encode()).decode() + excerpt(text)
+
+
+def test_the_values_that_an_application_set_gives_its_template_are_withheld():
+    spec = {
+        "generators": [{"list": {"elements": [{"motto": "gearbox"}]}}],
+        "templatePatch": "gearbox",
+    }
+    body = json.dumps({"kind": "ApplicationSet", "spec": spec}).encode()
+    assert b"gearbox" not in withhold_user_fields(body)

@@ -238,3 +238,14 @@ def test_a_server_without_tls_gets_advice_on_the_login():
     client = ReplayClient(lambda request: CommandResult(request, 1, b"", stderr, NOW, 1))
     with pytest.raises(InconclusiveError, match="add --plaintext"):
         ArgoCdCli(CLUSTER, client).repositories()
+
+
+def test_a_token_that_was_just_repaired_needs_only_a_refresh():
+    capture = find_capture_by_title(
+        "argocd-3.4.7-states.out", "two minutes after the token was repaired"
+    )
+    text = capture.stdout.replace("https://git.example.com/platform/infrastructure.git", URL)
+    finding, _ = check_root_application(parse_application(text), CLUSTER, CLOCK)
+    assert finding.fix[0].startswith("If G.5 fails too")
+    assert "from the last comparison" in finding.fix[1]
+    assert finding.fix[2].endswith(f"argocd app get root --refresh {FORWARD}")

@@ -53,6 +53,7 @@ def test_another_client_or_server_version_fails(version):
     assert "the client is" in finding
     (finding,) = check_argocd_versions(ArgoCdVersions(GOOD, version), CLUSTER)
     assert "the server is" in finding
+    assert "then run phase G again" in finding.hint
     assert len(check_argocd_versions(ArgoCdVersions(version, version), CLUSTER)) == 2
 
 

@@ -4,17 +4,19 @@ from unittest.mock import Mock
 
 import pytest
 
+from rke2_acceptance.cluster.queries.json_models import convert_json
+from rke2_acceptance.cluster.queries.kube.argocd import ApplicationSetObject
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.components.argocd.children import iterate_children, list_child_warnings
-from selftests.components.argocd.test_application import ERROR, LAST_SYNC, application
+from selftests.components.argocd.test_application import CLUSTER, ERROR, LAST_SYNC, application
 
 DEGRADED = {"status.health.status": "Degraded"}
 NOT_APPLIED = {"status.sync.status": "OutOfSync", "status.health.status": "Missing"}
 SYNCING = {f"{LAST_SYNC}.phase": "Running"}
 
 
-def parent_of(name):
-    row = {"group": "argoproj.io", "kind": "Application", "namespace": "argocd", "name": name}
+def parent_of(name, kind="Application"):
+    row = {"group": "argoproj.io", "kind": kind, "namespace": "argocd", "name": name}
     return {"status.resources": [row]}
 
 
@@ -24,7 +26,9 @@ def list_warnings(**children):
             raise children[name]
         return children[name]
 
-    argocd = Mock(child_application=Mock(refresh=read))
+    argocd = Mock(
+        cluster=CLUSTER, child_application=Mock(refresh=read), application_set=Mock(refresh=read)
+    )
     return list_child_warnings(iterate_children(argocd, application(parent_of("web"))))
 
 
@@ -67,3 +71,33 @@ def test_a_grandchild_is_checked_unless_it_is_in_another_cluster():
     assert "argocd/shop" in warning
     remote = application(parent_of("shop"), {"spec.destination": {"name": "staging"}})
     assert list_warnings(web=remote, shop=shop) == []
+
+
+def test_the_advice_for_a_child_is_the_command_that_shows_its_unhealthy_object():
+    (degraded,) = list_warnings(web=application(DEGRADED))
+    (not_compared,) = list_warnings(web=application(ERROR))
+    assert "argocd app get web --port-forward" in degraded.hint
+    assert "argocd app get web --refresh" in not_compared.hint
+
+
+def application_set(*names, **status):
+    rows = [{"name": name, "namespace": "argocd"} for name in names]
+    item = {"metadata": {"name": "apps"}, "status": {"resources": rows} | status}
+    return convert_json(item, ApplicationSetObject)
+
+
+@pytest.mark.parametrize(
+    ("apps", "problems"),
+    [
+        (application_set(), []),
+        (application_set("web", "shop"), ["`Application argocd/shop` has the health Degraded"]),
+        (application_set("web", resourcesCount=5001), ["was only partly checked"]),
+        (InconclusiveError("forbidden"), ["`ApplicationSet argocd/apps` was not checked"]),
+        (None, ["`ApplicationSet argocd/apps` does not exist"]),
+    ],
+)
+def test_the_applications_of_an_application_set_are_children(apps, problems):
+    web = application(parent_of("apps", "ApplicationSet"))
+    warnings = list_warnings(web=web, apps=apps, shop=application(DEGRADED))
+    for problem, warning in zip(problems, warnings, strict=True):
+        assert problem in warning.observed

@@ -199,6 +199,32 @@ def test_a_key_that_a_controller_added_is_not_edited():
     assert get_uneditable_reason(config_map({"ca.crt": "x"}, annotations=applied)) == "has no data"
 
 
+def owning(manager, *keys):
+    fields = {"f:data": {f"f:{key}": {} for key in keys}} if keys else {"f:metadata": {}}
+    return {"manager": manager, "fieldsV1": fields}
+
+
+@pytest.mark.parametrize(
+    ("managers", "keys"),
+    [
+        ([owning("argocd-controller", "region"), owning("injector", "ca.crt")], ["region"]),
+        ([owning("argocd-controller"), owning("injector", "ca.crt", "region")], []),
+        # An earlier drill had to revert its edit.
+        ([owning("argocd-controller"), owning("OpenAPI-Generator", "region")], ["region"]),
+        ([owning("helm", "ca.crt", "region")], ["ca.crt", "region"]),
+    ],
+)
+def test_the_keys_from_git_are_those_that_argo_cd_owns(managers, keys):
+    item = config_map({"ca.crt": "x", "region": "gra"}, managedFields=managers)
+    assert list(item.data_from_git) == keys
+
+
+def test_the_drift_is_mentioned_once():
+    findings = make_tracker().check_healed(OUT_OF_SYNC, EDITED)
+    assert len(findings) == 3
+    assert " ".join(findings).count("drift was seen") == 1
+
+
 def test_which_config_map_can_be_edited():
     assert get_uneditable_reason(config_map()) == ""
     assert "does not exist" in get_uneditable_reason(None)

@@ -40,6 +40,8 @@ def build_log(*events):
         elif isinstance(event, Attestation):
             facts = {REQUEST_FACT: FIRST.to_log_fields(), ATTESTATION_FACT: event.to_log_fields()}
             builder.decide("F2.d", "ATTESTED", **facts)
+        elif event == "withdrawal":
+            builder.decide("F2.d", "UNKNOWN", identity=None, withdrawn={"name": "Ada"})
         elif event == "restore":
             builder.restore()
         elif event == "other cluster":
@@ -81,9 +83,9 @@ def test_any_other_attestation_is_refused(events, message):
 
 
 def test_an_attestation_is_refused_if_the_pool_can_be_listed():
-    attesting.require_statements_usable(["F2.d"], {"F2.d"}, wetopi())
+    attesting.require_statements_usable({"F2.d": "seen"}, {"F2.d"}, wetopi())
     with pytest.raises(pytest.UsageError, match="is measured"):
-        attesting.require_statements_usable(["F2.d"], {"F2.d"}, cluster_with_rbd_host())
+        attesting.require_statements_usable({"F2.d": "seen"}, {"F2.d"}, cluster_with_rbd_host())
 
 
 @pytest.mark.parametrize("event", ["UNKNOWN", "BLOCKED", "restore", IN_OTHER_POOL])
@@ -99,6 +101,14 @@ def test_an_attestation_stands_for_the_same_pool(event):
 def test_an_attestation_stands_for_nothing_else(events, measured):
     with pytest.raises(InconclusiveError):
         attesting.require_answer(GATE, measured, STATEMENT, build_log(FIRST, STATEMENT, *events))
+
+
+@pytest.mark.parametrize("later", [[], [SECOND], ["UNKNOWN", "restore", SECOND]])
+def test_a_withdrawn_attestation_does_not_return(later):
+    log = build_log(FIRST, STATEMENT, STATEMENT, "withdrawal", *later)
+    with pytest.raises(InconclusiveError):
+        attesting.require_answer(GATE, SECOND, None, log)
+    assert attesting.require_answer(GATE, SECOND, STATEMENT, log) == STATEMENT
 
 
 def test_the_request_describes_where_the_image_really_was():
@@ -167,3 +177,7 @@ def test_the_image_is_attested_in_a_later_run_that_creates_nothing(tmp_path):
         assert not list(runners.last_lines("step"))
         assert "F2." not in "\n".join(runners.status())
         assert run(selection) == ["PASS", "PASS", "PASS", "ATTESTED", "PASS"]
+
+        assert run("--gate=F2.d", "--attest=F2.d=not done: the wrong pool") == ["UNKNOWN"]
+        assert "--gate=F2.d '--attest=F2.d=TEXT'" in "\n".join(runners.status())
+        assert run("--gate=F2.d", attestation) == ["ATTESTED"]

@@ -60,13 +60,12 @@ def search_other_files(site):
     """Return the findings about both checkouts, if the Secret has `KEY` with a final newline."""
     client = LocalClient()
     settings = CephSettings(site.cluster, client)
-    findings = []
+    results = {}
     for location in settings.newest_config().locations:
         request = build_directory_request(settings, location)
         assert request.secret
-        result = client.refresh([request])[request]
-        findings += check_other_files_have_no_key(result, location.host, f"{KEY}\n")
-    return findings
+        results[location.host] = client.refresh([request])[request]
+    return check_other_files_have_no_key(results, f"{KEY}\n")
 
 
 def test_the_live_key_fails_anywhere_in_the_directory_and_another_key_warns(tmp_path):
@@ -92,8 +91,25 @@ def test_the_live_key_fails_anywhere_in_the_directory_and_another_key_warns(tmp_
     assert AES256K_KEY not in repr(findings)
 
 
+def test_only_the_shape_of_a_key_warns_and_only_once_for_both_checkouts():
+    lines = [
+        "- userKey: base64-encoded cephx key",
+        "userKey: created-by-ceph-auth-2",
+        f"userKey: {base64.b64encode(bytes([2, 0, *range(99, 250)])).decode()}",  # It is sealed.
+        f"userKey: AQ{'x' * 36}==",
+        f"userKey: {AES256K_KEY}",
+    ]
+    output = "".join(f"HEAD:kubernetes/ceph-csi/README.md\0{line}\n" for line in lines)
+    result = build_result(HostCommand(BASTION, "git grep", 1.0), Reply(output))
+
+    (warning,) = check_other_files_have_no_key({WORKSTATION: result, BASTION: result}, KEY)
+
+    assert warning.level == "WARN"
+    assert "committed in line 5 of `kubernetes/ceph-csi/README.md`;" in warning
+
+
 def test_a_directory_that_cannot_be_read_is_reported_as_not_searched():
     request = HostCommand(BASTION, "git grep", 1.0)
     for reply in (Reply("", rc=128), Reply("", silent="no response")):
-        (finding,) = check_other_files_have_no_key(build_result(request, reply), BASTION, KEY)
+        (finding,) = check_other_files_have_no_key({BASTION: build_result(request, reply)}, KEY)
         assert (finding.level, "not searched" in finding) == ("WARN", True)

@@ -1,5 +1,6 @@
 """Tests that F2.pre reads the driver's files as Helm, kubectl and the driver do."""
 
+import base64
 import json
 import random
 
@@ -291,11 +292,31 @@ def test_the_class_needs_a_valid_secret_name_and_reclaim_policy(line, verdict):
     assert check(storage_class=CLASS + line)[0] == verdict
 
 
-@pytest.mark.parametrize(
-    ("port", "pool", "failures"),
-    [("3300", "kubernetes", 0), ("6798", "kubernetes", 1), ("6789", "rbd", 1)],
-)
-def test_without_a_login_the_port_and_the_pool_must_match_the_inventory(port, pool, failures):
-    config = parse(VALUES.replace("6789", port), CLASS.replace("kubernetes", pool))
+@pytest.mark.parametrize(("port", "failures"), [("3300", 0), ("6798", 1)])
+def test_without_a_login_the_port_must_match_the_inventory(port, failures):
+    config = parse(VALUES.replace("6789", port))
     findings = check_ceph_fits_settings(NoAccess("there is no login"), config, CLUSTER)
     assert sum(finding.level == "FAIL" for finding in findings) == failures
+
+
+INVENTED_KEY = "AQCAO7FqAAAAABAAbm90IGEgcmVhbCBrZXkhIQ=="
+
+
+@pytest.mark.parametrize("template", ["# userKey: %s", "secret: {create: false, userKey: %s}"])
+@pytest.mark.parametrize(
+    ("value", "verdict"),
+    [
+        (f"AQ{'x' * 36}==", "PASS"),
+        (f"AQ{'A' * 36}==", "PASS"),
+        (f"{INVENTED_KEY[:16]}{'X' * 22}==", "PASS"),
+        (base64.b64encode(f"AQ{'x' * 36}==".encode()).decode(), "PASS"),
+        ("AQDxxxxxxxx==", "PASS"),
+        ("AQD_REDACTED_==", "PASS"),
+        ("base64-encoded", "PASS"),
+        (INVENTED_KEY, "FAIL"),
+        (f"{INVENTED_KEY[:-6]}xxxx==", "FAIL"),
+        (base64.b64encode(INVENTED_KEY.encode()).decode(), "FAIL"),
+    ],
+)
+def test_a_blanked_key_is_no_key(template, value, verdict):
+    assert check(VALUES + template % value)[0] == verdict

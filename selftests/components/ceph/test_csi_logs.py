@@ -225,3 +225,9 @@ def test_the_ceph_user_is_summarized():
     assert (csi.is_admin, csi.missing_keys) == (False, ("userKey",))
     assert parse_ceph_user("[]") is None
     assert parse_ceph_user(secret.format("not base64", "")) is None
+
+
+def test_a_sidecars_response_does_not_resolve_its_error():
+    logs = [*log(GOOD), *log(ABORTED, GOOD, container="csi-provisioner")]
+    (finding,) = check_csi_errors_resolved(logs, VOLUME_NAMES)
+    assert finding.level == "FAIL"

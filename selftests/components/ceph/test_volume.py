@@ -2,12 +2,14 @@
 
 import pytest
 
+from rke2_acceptance.cluster.inventory.limits import Limits
 from rke2_acceptance.cluster.queries.findings import format_findings
 from rke2_acceptance.cluster.queries.requests import HttpResponse, KubeGet
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.components.ceph.csi.volume_lifecycle import VolumeLifecycle
 from rke2_acceptance.components.ceph.csi.volumes import CLAIM_STEP
 from selftests.components.ceph.ceph import CephApi, driver
+from selftests.components.pods.test_restart_loops import build_last_state
 from selftests.components.world import AT
 from selftests.drills.sandbox.fake_api import RUN, as_running
 
@@ -188,6 +190,34 @@ def test_the_kubelets_report_is_awaited_while_the_volume_is_not_mounted(
     assert (HUNG_MOUNT in api.events) is waits_longer
 
 
+class FailingApi(CephApi):
+    """A fake API that answers no read once `fails_at` seconds have passed."""
+
+    fails_at = 10
+
+    def _answer(self, request):
+        if self.now >= self.fails_at:
+            self.refuses["GET "] = 503
+        return super()._answer(request)
+
+
+@pytest.mark.parametrize(
+    ("options", "fails_at", "step", "quote"),
+    [
+        ({"provisions": False}, 10, "bound", "last conclusive poll found: the claim is Pending"),
+        ({"becomes": creating}, 10, "b", "last conclusive poll found: pod"),
+        ({"becomes": creating}, Limits().pod_ready + 10, "b", "is not Ready"),
+    ],
+)
+def test_a_lost_api_does_not_hide_what_a_wait_has_seen(options, fails_at, step, quote):
+    api = FailingApi(**options)
+    api.fails_at = fails_at
+    last_step, verdict, text = run_lifecycle(api)
+    assert (last_step, verdict) == (step, "UNKNOWN")
+    assert "503" in text
+    assert quote in text
+
+
 @pytest.mark.parametrize("keeps_volume", [True, False])
 def test_an_image_in_the_trash_is_reported_with_its_leftover_volume(keeps_volume):
     lifecycle = VolumeLifecycle(CephApi(trashes=True, keeps_volume=keeps_volume).trial("F2.volume"))
@@ -329,9 +359,22 @@ def test_restarts_and_evictions_before_the_test_lose_no_logs():
     lifecycle.delete_claim()
     logs, _ = lifecycle.fetch_driver_logs()
     assert [log.pod for log in logs] == ["provisioner-0"]
-    (remark,) = lifecycle.list_earlier_restarts()
-    assert (remark.level, "7 times" in remark) == ("WARN", True)
+    assert lifecycle.list_restart_loops() == ()
     assert lifecycle.list_restarts_during_test() == ()
+
+
+@pytest.mark.parametrize(("is_planned", "count"), [(False, 1), (True, 0)])
+def test_a_restart_loop_of_the_driver_warns(is_planned, count):
+    looping = driver("provisioner-0", restarts=7)
+    looping["spec"]["nodeName"] = "unlisted"
+    looping["status"]["containerStatuses"][0]["lastState"] = build_last_state()
+    api = QuietDriverApi(drivers=[looping])
+    lifecycle = VolumeLifecycle(api.trial("F2.volume"), lambda _node, _moment: is_planned)
+    lifecycle.provision()
+    lifecycle.delete_claim()
+    lifecycle.fetch_driver_logs()
+    warnings = lifecycle.list_restart_loops()
+    assert [(item.level, "7 restarts" in item) for item in warnings] == [("WARN", True)] * count
 
 
 def test_a_restart_during_the_test_warns():

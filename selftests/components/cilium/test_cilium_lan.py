@@ -5,6 +5,7 @@ from dataclasses import replace
 
 import pytest
 
+from rke2_acceptance.components.cilium.lan import CiliumLan, check_tunnel_in_use
 from selftests.components import gate_runner
 from selftests.components.cilium.verdicts import expect
 from selftests.components.installed import agent, build_cilium_world, build_port_probe_command, view
@@ -23,7 +24,7 @@ REFUSED = "1 bash: connect: Connection refused bash: line 1: /dev/tcp/x/4244: Co
     ("text", "verdict", "message"),
     [
         (REFUSED, "FAIL", "rke-cp02, TCP 4244 (Hubble): refused from rke-cp01; next: nothing lis"),
-        ("124", "FAIL", "timed out from rke-cp01; next: Allow TCP 4244"),
+        ("124", "FAIL", "from rke-cp01; next: If a firewall is between the nodes, allow TCP 4244"),
         ("124 ", "FAIL", "timed out"),
         ("1 bash: connect: Connection timed out", "FAIL", "timed out"),
         ("1 bash: connect: No route to host", "FAIL", "no route"),
@@ -192,3 +193,53 @@ class TestFirstProbe:
     def test_an_agent_that_stops_answering_does_not_pass(self, world, gate):
         world.later(50, lambda: world.ends.update({agent("rke-cp01"): Reply(silent="no answer")}))
         expect(world, gate, "UNKNOWN")
+
+
+def get_host_probes(world, source, target):
+    return next(row for row in world.views[agent(source)]["nodes"] if row["name"] == target)["host"]
+
+
+@pytest.mark.parametrize(("protocol", "traffic"), [("http", "TCP 4240"), ("icmp", "ICMP")])
+def test_blocked_probes_of_the_hosts_give_one_warning(world, protocol, traffic):
+    assert not expect(world, "E.5", "PASS").facts.get("remarks")
+    get_host_probes(world, "rke-cp01", "rke-cp02")["primary-address"][protocol] = BAD
+    get_host_probes(world, "rke-cp01", "rke-cp03")["secondary-addresses"] = [{protocol: BAD}]
+
+    (warning,) = expect(world, "E.5", "PASS").facts["remarks"]
+
+    assert f"with {traffic} do not reach rke-cp02, rke-cp03 from rke-cp01" in warning
+
+
+def publish_addresses(world, *addresses):
+    entries = [{"type": "InternalIP", "ip": address} for address in addresses]
+    entries.insert(0, {"type": "CiliumInternalIP", "ip": "10.64.1.117"})
+    world.ciliumnodes["rke-cp02"]["spec"]["addresses"] = entries
+
+
+@pytest.mark.parametrize(
+    ("addresses", "is_wrong"),
+    [
+        (["10.72.0.22"], False),
+        (["fd00::22", "10.72.0.22", "10.72.0.20"], False),
+        (["not an address"], False),
+        (["10.72.0.20", "10.72.0.22"], True),
+    ],
+)
+def test_a_ciliumnode_with_another_address_than_its_node_warns(world, addresses, is_wrong):
+    publish_addresses(world, *addresses)
+    warnings = expect(world, "E.5", "PASS").facts.get("remarks", [])
+    assert ["has the address 10.72.0.20" in text for text in warnings] == [True] * is_wrong
+
+
+def test_a_broken_tunnel_names_the_wrong_address(world):
+    publish_addresses(world, "10.72.0.20")
+    world.probe("rke-cp01", "rke-cp02", icmp=BAD)
+    expect(world, "E.5", "FAIL", "has the address 10.72.0.20, but its Node has 10.72.0.22")
+
+
+@pytest.mark.parametrize("port", [8472, None])
+def test_the_probes_of_the_hosts_warn_with_a_tunnel_and_with_native_routing(world, port):
+    get_host_probes(world, "rke-cp01", "rke-cp02")["primary-address"]["http"] = BAD
+    lan = CiliumLan(world.cluster, world).connectivity()
+    (warning,) = check_tunnel_in_use((port, lan), world.cluster)
+    assert (warning.level, "TCP 4240" in warning) == ("WARN", True)

@@ -32,6 +32,11 @@ def test_release(world, releases, verdict, message):
     expect(world, "E.7", verdict, message)
 
 
+def test_another_chart_names_the_phases_that_test_it(world):
+    world.releases({"chart": "cilium-1.20.2"})
+    expect(world, "E.7", "FAIL", "then run phases E and D2 again")
+
+
 @pytest.mark.parametrize(
     "reply",
     [

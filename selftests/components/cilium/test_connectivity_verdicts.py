@@ -182,3 +182,29 @@ def test_a_failed_setup_offers_to_delete_an_old_namespace(namespaces, tests, is_
     with pytest.raises(InconclusiveError) as error:
         check_connectivity_passed(report)
     assert ("kubectl delete namespace cilium-test-1" in str(error.value)) is is_offered
+
+
+STEP = "  [.] Action [health/cilium-health:cilium-abcde]\n"
+HOST_WARNING = (
+    ".⚠️  cilium-health validation failed: \"cilium-agent 'kube-system/cilium-abcde': connectivity "
+    "to path 'rke-cp02.host.primary-address.icmp.status' is unhealthy: 'Connection timed out'\", "
+    "retrying...\n"
+)
+OTHER_WARNING = '⚠️  cilium-health probe failed: "exit code 1", retrying...\n'
+
+
+@pytest.mark.parametrize(
+    ("output", "quote", "advice"),
+    [
+        (HOST_WARNING * 3, "warned 3 times: `cilium-health validation", "allow ICMP and TCP 4240"),
+        (OTHER_WARNING * 2, "warned 2 times: `cilium-health probe", "more time would not help"),
+        (HOST_WARNING, "its last line is", "raise the limit"),
+        (HOST_WARNING * 3 + STEP, "its last line is", "raise the limit"),
+    ],
+)
+def test_a_timeout_quotes_the_warning_that_the_last_step_repeats(output, quote, advice):
+    text = f"[=] [cilium-test-1] Test [health] [2/3]\n{STEP}{output}context canceled\n"
+    with pytest.raises(InconclusiveError) as error:
+        check_connectivity_passed(parse_output(text, 124))
+    assert quote in str(error.value)
+    assert advice in str(error.value)

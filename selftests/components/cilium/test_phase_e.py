@@ -67,7 +67,11 @@ def test_a_failed_api_request_is_inconclusive(gate, reply):
         world = build_cilium_world()
         world.bodies = {path: reply}
         outcome = run_gate(world, gate.id, standing=BEFORE)
-        assert outcome.verdict == "UNKNOWN", (path, outcome.text)
+        if gate.id == "E.5" and path.endswith("/ciliumnodes"):
+            # The comparison of addresses can only warn, so it is not needed for a verdict.
+            assert "were not checked" in outcome.expect("PASS").facts["remarks"][0]
+        else:
+            assert outcome.verdict == "UNKNOWN", (path, outcome.text)
 
 
 def corrupt_one_response(world, gate, data):

@@ -104,3 +104,13 @@ PAIR = dict.fromkeys("ab", build_list("ab"))
 )
 def test_what_the_servers_prove(measure, facts, count, holding):
     assert measure(**facts) == (count, holding)
+
+
+def test_nodes_that_cannot_be_listed_do_not_prove_that_the_cluster_has_one(measure, monkeypatch):
+    def refuse(_):
+        raise InconclusiveError("no response")
+
+    measure(PAIR)
+    monkeypatch.setattr(clusters.EtcdClusters, "node_names", fake_query(refuse))
+    observer = clusters.EtcdClusters(replace(EXAMPLE, nodes=tuple(SERVERS.values())), None)
+    assert run(observer.preconditions.subquery([SERVERS["c"]])) == {MAJORITY, OTHERS}

@@ -132,7 +132,8 @@ def test_an_api_outage_at_the_end_of_the_wait_is_unknown(world, gate, node):
     world.happens = silence
     outcome = run_gate(world, gate, node)
     assert outcome.verdict == "UNKNOWN"
-    assert "the VIP does not answer within 20 s; 600 s, 61 attempts" in outcome.text
+    assert "the VIP does not answer within 20 s; the last conclusive poll found: " in outcome.text
+    assert "; 600 s, 61 attempts" in outcome.text
 
 
 def becomes_ready(world, when):

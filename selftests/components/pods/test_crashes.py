@@ -1,6 +1,7 @@
 """Tests that one good poll does not pass a container that has just crashed."""
 
 import json
+from dataclasses import replace
 from datetime import timedelta
 
 import pytest
@@ -38,6 +39,10 @@ def restart(world, prefix="operator-", *, started=-5, exit_code=1, reason="Error
     end = {"exitCode": exit_code, "reason": reason, "finishedAt": at(started - 1)}
     status["lastState"] = {"terminated": end}
     return pod
+
+
+def list_operators(world):
+    return [pod for pod in world.pods if pod["metadata"]["name"].startswith("operator-")]
 
 
 def get_operator_node(world):
@@ -82,6 +87,40 @@ def test_argo_cd_is_awaited_only_after_a_crash(world, is_ready, verdict, waited)
 def test_the_waits_of_earlier_gates_do_not_fail_a_restarted_container(world, spent):
     restart(world, "relay-")
     run_gate(world, "D2.relay", spent=spent).expect("PASS", waited=40.0)
+
+
+def shorten_the_limit(world):
+    limits = replace(world.cluster.limits, reboot_residue=10.0, trial_poll=5.0)
+    world.cluster = replace(world.cluster, limits=limits)
+
+
+def test_the_limit_of_a_gate_does_not_cut_the_wait_short(world):
+    shorten_the_limit(world)
+    restart(world, "relay-")
+    run_gate(world, "D2.relay").expect("PASS", waited=pytest.approx(40.0, abs=5))
+
+
+def test_a_container_that_restarts_after_the_limit_gets_its_full_time(world):
+    shorten_the_limit(world)
+    first, second = (pod["metadata"]["name"] for pod in list_operators(world))
+    restart(world, first, started=0)
+    world.later(40, lambda: restart(world, second, started=40))
+    run_gate(world, "D2.operator").expect("PASS", waited=pytest.approx(87.5, abs=3))
+
+
+def test_another_exit_after_the_limit_still_fails(world):
+    shorten_the_limit(world)
+    restart(world, "relay-")
+    world.later(30, lambda: restart(world, "relay-", started=30))
+    run_gate(world, "D2.relay").expect("FAIL", "has exited again")
+
+
+def test_the_longer_wait_gives_no_other_fault_more_time(world):
+    shorten_the_limit(world)
+    first, second = list_operators(world)
+    restart(world, first["metadata"]["name"])
+    world.later(28, lambda: second["status"]["containerStatuses"][0].update(ready=False))
+    run_gate(world, "D2.operator").expect("FAIL", "not Ready", waited=pytest.approx(30, abs=1))
 
 
 def test_a_pod_that_is_not_ready_gets_only_the_rest_of_the_shared_timeout(world):

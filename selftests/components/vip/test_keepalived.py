@@ -153,6 +153,21 @@ def test_a_known_difference_fails_though_another_cannot_be_read():
     assert outcome.text.startswith("rke-cp03: ")
 
 
+@pytest.mark.parametrize("block", ["virtual_ipaddress", "virtual_ipaddress_excluded"])
+@pytest.mark.parametrize(
+    ("address", "verdict", "text"),
+    [
+        ("10.72.0.2/23", "FAIL", "INGRESS has 10.72.0.2, which is the address of wetopi-natgw01"),
+        ("10.72.0.30/23", "PASS", ""),
+    ],
+)
+def test_no_other_instance_may_have_the_address_of_a_host(block, address, verdict, text):
+    world = healthy()
+    instance = f"vrrp_instance INGRESS {{\n{block} {{\n{address}\n}}\n}}\n"
+    world.say(CP, CAT_CONF, Reply(conf(CP) + instance))
+    run_gate(world, "B.7").expect(verdict, text)
+
+
 def test_a_missing_configuration_fails():
     world = healthy()
     world.say(CP, CAT_CONF, Reply(stderr=f"cat: /etc/keepalived/keepalived.conf: {NO_FILE}", rc=1))

@@ -5,8 +5,9 @@ from dataclasses import dataclass, field, replace
 from unittest.mock import Mock
 
 import pytest
+import yaml
 
-from rke2_acceptance.cluster.queries.requests import HttpResponse, KubeChange
+from rke2_acceptance.cluster.queries.requests import HostCommand, HttpResponse, KubeChange
 from rke2_acceptance.common.findings.verdicts import CheckFailedError, InconclusiveError
 from rke2_acceptance.components.argocd.argocd import ArgoCd
 from rke2_acceptance.components.argocd.drift import DriftDrill
@@ -15,7 +16,7 @@ from rke2_acceptance.drills.recovery import UndoFailedError
 from selftests.components.argocd.test_application import CLOCK, application
 from selftests.components.argocd.test_drift import BEFORE, OUT_OF_SYNC, ROW, UNCHANGED, healed
 from selftests.components.joined import not_found_response
-from selftests.components.world import AT
+from selftests.components.world import AT, Reply, build_result
 from selftests.drills.refusals.harness import PASSING_CHECKS, Hosts, raising
 
 EDIT = "set it to 'gra\\n'"
@@ -31,12 +32,27 @@ def build_config_map():
     return {"kind": "ConfigMap", "metadata": metadata, "data": {"region": "gra"}}
 
 
+def format_manifests(*items):
+    return "".join(f"---\n{yaml.safe_dump(item)}\n" for item in items)
+
+
 @dataclass
 class ArgoCdHosts(Hosts):
     """A cluster with one ConfigMap. The last of the Application's states repeats."""
 
     config_map: dict | None = field(default_factory=build_config_map)
     applications: list = field(default_factory=lambda: [BEFORE])
+    settings: dict = field(default_factory=dict)
+    settings_status: int = 200
+    pod_spec: dict = field(default_factory=dict)
+    pods_status: int = 200
+
+    @property
+    def argocd_commands(self):
+        """Return the arguments of each `argocd app` command that was sent."""
+        commands = (getattr(request, "command", "") for request in self.sent)
+        arguments = (command.partition(" argocd app ")[2] for command in commands)
+        return [text.partition(" --port-forward")[0] for text in arguments if text]
 
     def read_application(self):
         return self.applications.pop(0) if len(self.applications) > 1 else self.applications[0]
@@ -46,6 +62,17 @@ class ArgoCdHosts(Hosts):
         self.applications = [healed_application]
 
     def _answer_other(self, request):
+        if isinstance(request, HostCommand):
+            assert " argocd app " in request.command
+            return build_result(request, Reply(format_manifests(build_config_map())))
+        if request.path.endswith("/argocd-cm"):
+            item = {"kind": "ConfigMap", "metadata": {"name": "argocd-cm"}, "data": self.settings}
+            return HttpResponse(request, self.settings_status, json.dumps(item).encode(), AT, 0.01)
+        if "/platform/pods" in request.path:
+            pod = {"metadata": {"name": "web-0"}, "spec": self.pod_spec}
+            body = json.dumps({"kind": "PodList", "items": [pod]}).encode()
+            return HttpResponse(request, self.pods_status, body, AT, 0.01)
+        assert request.path.endswith("/platform/configmaps/settings")
         if isinstance(request, KubeChange):
             self.config_map["data"] |= json.loads(request.body)["data"]
             self.add_event(f"set it to {self.config_map['data']['region']!r}")
@@ -69,6 +96,11 @@ def test_an_edit_that_argo_cd_heals_is_not_reverted(hosts):
     hosts.effects[EDIT] = lambda: hosts.heal(healed())
     run_drift_drill(hosts)
     assert hosts.changes == [EDIT]
+    assert hosts.argocd_commands == [
+        "get root --refresh",
+        "manifests root --source=live",
+        "manifests root --revision=b610209",
+    ]
     assert hosts.events[-1] == "log recovery: done"
 
 
@@ -97,6 +129,7 @@ def test_nothing_is_edited_unless_every_precondition_holds(hosts, state, error, 
     with pytest.raises(error, match=message):
         run_drift_drill(hosts)
     assert hosts.changes == []
+    assert hosts.argocd_commands == []
 
 
 def test_an_edit_that_is_not_healed_is_reverted_despite_a_stop_file(hosts):

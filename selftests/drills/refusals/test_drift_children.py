@@ -1,20 +1,16 @@
 """The drift drill edits a child Application's ConfigMap only if that child would restore it."""
 
-import json
 from dataclasses import dataclass, field, replace
 from unittest.mock import Mock
 
 import pytest
 
 from rke2_acceptance.cluster.queries.context import WARNINGS
-from rke2_acceptance.cluster.queries.requests import HttpResponse
 from rke2_acceptance.common.findings.verdicts import CheckFailedError, InconclusiveError
 from rke2_acceptance.components.argocd.argocd import ArgoCd
 from rke2_acceptance.components.argocd.drift import DriftDrill
 from selftests.components.argocd.test_application import CLOCK, ERROR, LAST_SYNC, application, at
 from selftests.components.argocd.test_drift import HEALING, ROW
-from selftests.components.argocd.test_full_sync import HOOK, NEW_COMMIT, UP_TO_DATE
-from selftests.components.world import AT
 from selftests.drills.refusals.test_drift import EDIT, REVERT, ArgoCdHosts, build_config_map
 
 SETTINGS = ROW | {"status": "Synced"}
@@ -36,8 +32,6 @@ class AppOfAppsHosts(ArgoCdHosts):
     """A root Application with children. The last of each child's states repeats."""
 
     children: dict = field(default_factory=lambda: {"web": [child()]})
-    pod_spec: dict = field(default_factory=dict)
-    pods_status: int = 200
 
     def set_root_resources(self, *rows):
         self.applications = [child(name="root", resources=rows)]
@@ -52,16 +46,6 @@ class AppOfAppsHosts(ArgoCdHosts):
     def heal_child(self):
         self.config_map = build_config_map()
         self.children["web"] = [child({LAST_SYNC: HEALING})]
-
-    def _answer_other(self, request):
-        if "/platform/pods" in request.path:
-            pods = {
-                "kind": "PodList",
-                "items": [{"metadata": {"name": "web-0"}, "spec": self.pod_spec}],
-            }
-            return HttpResponse(request, self.pods_status, json.dumps(pods).encode(), AT, 0.01)
-        assert request.path.endswith("/platform/configmaps/settings")
-        return super()._answer_other(request)
 
 
 @pytest.fixture
@@ -115,6 +99,7 @@ def test_a_grandchild_is_found_despite_a_cycle_and_an_unreadable_sibling(hosts):
         child({f"{LAST_SYNC}.phase": "Running"}),
         child({f"{LAST_SYNC}.phase": "Failed"}),
         child(ERROR),
+        child({"spec.sourceHydrator": {}}),
         child(resources=[SETTINGS | {"namespace": "shop"}]),
         child(resources=[SETTINGS | {"hook": True}]),
         child(resources=[SETTINGS | {"kind": "Secret"}]),
@@ -126,6 +111,10 @@ def test_an_unsuitable_child_is_not_edited_even_if_it_was_suitable_at_first(host
         run_drill(hosts)
     hosts.flags.clear()
     hosts.children["web"] = [child(), state]
+    with pytest.raises(InconclusiveError, match=r"can be edited|nothing was edited"):
+        run_drill(hosts)
+    hosts.flags.clear()
+    hosts.children["web"] = [child(), child(), state]
     with pytest.raises(InconclusiveError, match="nothing was edited"):
         run_drill(hosts)
     assert hosts.changes == []
@@ -183,42 +172,18 @@ def test_a_root_whose_commit_failed_to_sync_is_not_edited(hosts):
     assert hosts.changes == []
 
 
-@pytest.mark.parametrize("owner", ["root", "web"])
-def test_no_edit_starts_a_full_sync_with_a_hook(hosts, owner):
-    states = hosts.applications if owner == "root" else hosts.children["web"]
-    before, after = child(UP_TO_DATE, HOOK, name=owner), child(HOOK, NEW_COMMIT, name=owner)
-    states[:] = [after]
-    with pytest.raises(InconclusiveError, match="full sync, which would run the hook") as refusal:
-        run_drill(hosts)
-    assert "owner to sync it" in str(refusal.value)
-    assert "an Application without hooks" in str(refusal.value)
-    hosts.flags.clear()
-    states[:] = [before, after]
-    with pytest.raises(InconclusiveError, match=r"nothing was edited.*full sync"):
-        run_drill(hosts)
-    assert hosts.changes == []
+def test_an_unused_config_map_of_a_child_is_preferred_to_a_used_one_of_the_root(hosts):
+    hosts.set_root_resources(SETTINGS | USED, child_row("web"))
+    hosts.children["web"] = [child(resources=[SETTINGS, *[SETTINGS | {"kind": "Service"}] * 5])]
+    hosts.pod_spec = {"volumes": [{"configMap": USED}]}
+    assert "of Application web" in run_drill(hosts)
 
 
-def test_a_partial_heal_is_preferred_even_with_a_hook_and_a_used_config_map(hosts):
+def test_the_application_with_the_fewest_objects_is_preferred(hosts):
     hosts.set_root_resources(SETTINGS, child_row("shop"), child_row("web"))
-    hosts.children["shop"] = [child(NEW_COMMIT, name="shop", resources=[SETTINGS | USED])]
-    hosts.children["web"] = [child(UP_TO_DATE, HOOK)]
-    hosts.pod_spec = {"volumes": [{"configMap": {"name": "settings"}}]}
+    hosts.children["shop"] = [child(name="shop", resources=[SETTINGS, SETTINGS | USED])]
     assert "of Application web" in run_drill(hosts)
-    assert "log full sync: done" not in hosts.events
-
-
-def test_among_children_a_partial_heal_is_preferred(hosts):
-    hosts.set_root_resources(child_row("shop"), child_row("web"))
-    hosts.children["shop"] = [child(NEW_COMMIT, name="shop")]
-    hosts.children["web"] = [child(UP_TO_DATE)]
-    assert "of Application web" in run_drill(hosts)
-
-
-def test_the_full_sync_of_a_plain_application_is_announced_before_the_edit(hosts):
-    hosts.children["web"] = [child(UP_TO_DATE, NEW_COMMIT)]
-    run_drill(hosts)
-    assert hosts.events.index("log full sync: done") < hosts.events.index(EDIT)
+    assert [command.split()[1] for command in hosts.argocd_commands] == ["web"] * 3
 
 
 def test_the_drill_records_a_drifted_child_that_it_has_passed_over(hosts):

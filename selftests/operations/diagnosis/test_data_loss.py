@@ -113,7 +113,8 @@ def list_repairs(lab):
     node = lab.cluster.node(SERVER)
     roll = lab.build_context(node=SERVER)
     leftover = LeftoverMember(Member(0xABC, (), "old"), responds=False, is_removable=True)
-    causes = [get_cause(name).list_steps()[-1] for name in MEASURED_CAUSES if "etcd" in name]
+    repairs = [get_cause(name).list_steps() for name in MEASURED_CAUSES if "etcd" in name]
+    causes = dict.fromkeys(step for repair in repairs for step in repair if can_lose_data(step))
     steps = [
         # Without their effects, nothing but their preconditions can withhold these steps.
         *([Fix(step, requires=step.requires)] for step in causes),
@@ -240,7 +241,7 @@ def test_status_drops_the_steps_to_rejoin_that_an_earlier_run_stored(tmp_path, s
             fields = replace(record, found={"findings": entries}).to_fields()
             story.add(LineKind.CHECK, run=check, identity=IDENTITY, **fields)
             status = " ".join("\n".join(format_status_lines(story.log, NOW, show_all=True)).split())
-            assert can_lose_data(status) is (check == "H13")
+            assert not can_lose_data(status)
     assert advice in status
 
 
@@ -260,6 +261,8 @@ def test_two_clusters_get_one_card_with_the_contents_of_each(tmp_path, changes):
     first, others, founding = card.rows["observed"]
     assert re.match(r"rke-cp01: cluster \w+, 1 member, \d+ namespaces, \d Nodes", first)
     assert re.match(r"rke-cp02, rke-cp03: cluster \w+, 2 members", others)
+    for line in (first, others):
+        assert re.search(r"; revision [\d,]+, last write \d{4}-\d\d-\d\d [\d:]{8}Z$", line)
     assert founding == f"journal of rke-cp01: {FOUNDING.strip()}"
     snapshots = [step for step in card.rows["fix"] if step.endswith("etcd-snapshot save")]
     assert [step.partition(":")[0] for step in snapshots] == ["on rke-cp01", "on rke-cp02"]

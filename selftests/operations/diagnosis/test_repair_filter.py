@@ -37,6 +37,7 @@ from rke2_acceptance.operations.diagnosis.repair_filter import (
 from rke2_acceptance.operations.disruption.acceptances import offer_acceptance
 from rke2_acceptance.operations.health.checks import quorum
 from rke2_acceptance.records.applylog.explanations import join_restart
+from rke2_acceptance.records.applylog.state.log_state import LogState
 from rke2_acceptance.session.gate_advice import filter_gate_advice
 from rke2_acceptance.session.outcomes import GateAttempt
 from rke2_acceptance.session.rolls.health import _report
@@ -96,7 +97,12 @@ def test_only_harmless_steps_follow_one_that_is_withheld():
 
 @pytest.mark.parametrize("effect", Effect)
 def test_only_a_step_that_stops_the_node_needs_spare_quorum(effect):
-    stops_node = effect in {Effect.STOPS_NODE, Effect.RUNS_KILLALL}
+    stops_node = effect in {
+        Effect.STOPS_NODE,
+        Effect.APPLIES_ROLE,
+        Effect.CONTINUES_ROLLOUT,
+        Effect.RUNS_KILLALL,
+    }
     assert list_printed([Fix("Do it.", effect)], WITHOUT_QUORUM) == [not stops_node]
 
 
@@ -236,6 +242,9 @@ def world(monkeypatch):
     monkeypatch.setattr(repair_filter.RestoreGuards, "is_any_guarded", is_any_guarded)
     monkeypatch.setattr(repair_filter, "query_etcd_state", query_etcd_state)
     monkeypatch.setattr(repair_filter.EtcdClusters, "running", lambda _: facts.clusters)
+    # `test_server_rules.py` tries these rules on the lab.
+    monkeypatch.setattr(repair_filter.ServerRules, "list_hazards", lambda *_, **__: [])
+    monkeypatch.setattr(repair_filter.ServerRules, "apply", lambda _, steps, *__: steps)
     facts.client = SimpleNamespace(get_cached=lambda _: None, send=lambda _: {})
     return facts
 
@@ -410,7 +419,7 @@ def test_the_advice_of_a_gate_is_filtered(world, monkeypatch, changes, is_withhe
         has_api_access=lambda _: case.has_api, is_node_due=lambda *_, **__: True
     )
     graph = SimpleNamespace(steps=["e"], rules=rules)
-    ledger = SimpleNamespace(read=lambda: SimpleNamespace(open_restore=None))
+    ledger = SimpleNamespace(read=LogState)
     run = SimpleNamespace(cluster=CLUSTER, client=world.client, graph=graph, ledger=ledger)
     error = case.error(format_findings([Finding("down", hint=Fix("start it"))], "STOP", "for 5 s"))
     case.is_user_code = False

@@ -11,6 +11,7 @@ from rke2_acceptance.cluster.queries.context import Context
 from rke2_acceptance.cluster.queries.findings import Finding, Fix
 from rke2_acceptance.cluster.queries.known_causes import get_cause, list_causes
 from rke2_acceptance.common.findings.repairs import Edit, Effect
+from rke2_acceptance.components.nodes.role_steps import APPLY_THE_ROLE
 from rke2_acceptance.components.nodes.setting_keys import FORMS
 from rke2_acceptance.components.nodes.startup import StartupSettings
 from rke2_acceptance.operations.diagnosis.advice import prepare_advice, refer_to_role
@@ -24,7 +25,7 @@ CLUSTER = SimpleNamespace(
         SimpleNamespace(name="worker", role=Role.WORKER),
     ],
 )
-APPLY = "Correct the rke2-server role's variables and apply it again, to one node at a time:"
+CORRECT = "Correct the rke2-server role's variables:"
 RESTART = Fix("Start the unit again.", Effect.STOPS_NODE)
 
 
@@ -36,11 +37,11 @@ def test_a_setting_is_corrected_in_the_role_without_a_file_or_a_restart_by_hand(
     startup = Mock(locate=lambda _: "/etc/rancher/rke2/config.yaml")
     edit = StartupSettings.advise(startup, "cni", "set `cni`", ".")
     assert edit == "set `cni` in /etc/rancher/rke2/config.yaml."
-    assert advise([edit, RESTART]) == (APPLY, "set `cni`.")
+    assert advise([edit, RESTART]) == (CORRECT, "set `cni`.", APPLY_THE_ROLE)
 
 
 def test_only_the_declaration_decides():
-    assert advise([Fix("Smile.", edits=Edit.SETTING)]) == (APPLY, "Smile.")
+    assert advise([Fix("Smile.", edits=Edit.SETTING)]) == (CORRECT, "Smile.", APPLY_THE_ROLE)
     steps = (Fix("Correct the quoted line in config.yaml."), RESTART)
     assert advise(steps) == steps
 
@@ -48,12 +49,12 @@ def test_only_the_declaration_decides():
 @pytest.mark.parametrize("name", ["profile", "reservation-too-large", "conflicting-settings"])
 def test_a_known_cause_refers_to_the_role(name):
     steps = get_cause(name).list_steps()
-    assert advise(steps) == (APPLY, steps[0])
+    assert advise(steps) == (CORRECT, steps[0], APPLY_THE_ROLE)
 
 
 def test_the_role_is_that_of_the_node_which_has_the_setting():
     assert "the rke2-agent role's" in advise(get_cause("flag").list_steps(), "worker")[0]
-    assert advise(get_cause("certificate-name").list_steps(), "worker")[0] == APPLY
+    assert advise(get_cause("certificate-name").list_steps(), "worker")[0] == CORRECT
 
 
 def test_a_repair_of_the_host_keeps_its_restart():
@@ -73,6 +74,13 @@ def test_the_role_is_not_applied_if_a_restart_is_useless_or_unsafe():
         text = " ".join(advice)
         assert "the rke2-server role's variables" in text
         assert "apply" not in text
+
+
+def test_the_correction_is_printed_even_if_the_role_must_not_be_applied():
+    steps = advise(get_cause("flag").list_steps())
+    *printed, notice = filter_repair(steps, Situation())
+    assert (*printed, APPLY_THE_ROLE) == steps
+    assert "Repair the other etcd servers first" in notice
 
 
 def test_another_cluster_has_no_role():

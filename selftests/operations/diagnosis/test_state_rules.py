@@ -26,6 +26,8 @@ NEW = "v1.31.4+rke2r1"
 def build_node(name, version=OLD, addresses=(), ready="True"):
     """Return a Node, which runs an API server if its name starts with `server`."""
     labels = {"node-role.kubernetes.io/control-plane": "true"} if name.startswith("server") else {}
+    if name.startswith("etcd"):
+        labels["node-role.kubernetes.io/etcd"] = "true"
     status = {
         "nodeInfo": {"kubeletVersion": version},
         "addresses": [{"type": "InternalIP", "address": address} for address in addresses],
@@ -51,6 +53,13 @@ def test_a_kubelet_must_not_be_a_minor_version_ahead_of_any_api_server(versions,
     findings = list(check_version_skew([build_node(*row) for row in versions.items()]))
     assert len(findings) == is_ahead
     assert all("Upgrade no further agent" in finding.fix[0] for finding in findings)
+
+
+@pytest.mark.parametrize("names", [["etcd-1"], ["agent"], ["etcd-1", "agent"]])
+def test_a_server_that_runs_etcd_is_never_told_to_downgrade(names):
+    (finding,) = check_version_skew([build_node("server"), *(build_node(n, NEW) for n in names)])
+    assert "etcd-1" not in finding.hint
+    assert ("reinstall the oldest server's version on agent" in finding.hint) is ("agent" in names)
 
 
 @pytest.mark.parametrize(

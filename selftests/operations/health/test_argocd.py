@@ -180,3 +180,14 @@ def test_a_cluster_without_argo_cd_only_warns_unless_it_had_it_before(lab):
     h27(lab)
     assert [h27(lab, CRD_GONE).verdict for _ in range(2)] == ["FAIL", "FAIL"]
     assert h27(lab, CRD_GONE, names={}).verdict == "PASS"
+
+
+def test_an_unhealthy_application_is_shown_with_the_command_that_names_its_object(lab):
+    result = h27(lab, application(health=health("Degraded", 60)))
+    assert "argocd app get argocd/root --port-forward" in result.text
+    assert "kubectl" not in result.text
+
+
+def test_the_repair_of_a_failed_comparison_ends_with_a_refresh(lab):
+    (finding,) = h27(lab, fault("gitops-repository", noticed=True)).findings
+    assert "argocd app get argocd/root --refresh" in finding.fix[-1]

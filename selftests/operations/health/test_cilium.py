@@ -138,6 +138,16 @@ def test_a_broken_tunnel_is_reported_for_the_node_that_is_cut_off(lab, node):
 
 
 @pytest.mark.thorough
+def test_a_wrong_address_of_a_ciliumnode_warns_or_explains_the_failure(lab):
+    spec = {"addresses": [{"type": "InternalIP", "ip": "10.72.0.20"}]}
+    wrong_address = merge("CiliumNode", {"spec": spec}, name="rke-cp02")
+    assert h25(lab, wrong_address).levels == {"H25.node-address rke-cp02": "WARN"}
+    (finding,) = h25(lab, wrong_address, fault("tunnel-blocked", node="rke-cp02")).findings
+    assert finding.code == "H25.pod-network"
+    assert "has the address 10.72.0.20, but its Node has 10.72.0.22" in finding.details[0]
+
+
+@pytest.mark.thorough
 def test_a_failed_probe_from_before_the_agent_was_ready_is_no_finding(lab):
     ready = {"type": "Ready", "status": "True", "lastTransitionTime": timestamp(seconds=0)}
     # Any agent may be the one that probes, the worker's own included, so all are restarted.

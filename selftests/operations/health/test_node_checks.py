@@ -328,9 +328,24 @@ def test_a_full_etcd_is_found_without_the_api(lab):
     assert "alarm disarm" in lab.run("H7", fault("etcd-alarm"), no_api).text
 
 
-def test_defragmenting_is_not_advised_while_a_member_is_down(lab):
+def test_a_full_etcd_has_a_way_on_without_a_member_that_is_gone(lab):
     result = lab.run("H7", fault("etcd-alarm"), fault("etcd-member-down", node=SERVER))
-    assert ("H7.nospace" in result.codes, " defrag" in result.text) == (True, False)
+    (finding,) = (finding for finding in result.findings if finding.code == "H7.nospace")
+    assert f"If you can bring back {SERVER}, do that first" in finding.fix[1]
+    assert f"Go on without {SERVER} only if it is gone for good" in finding.fix[2]
+    commands = [step for step in finding.fix if step.startswith("on ")]
+    assert sum(command.endswith(" defrag") for command in commands) == 2
+    # With `--cluster`, etcdctl would fail because of that member.
+    assert not any("--cluster" in command or f"on {SERVER}" in command for command in commands)
+
+
+@pytest.mark.parametrize("has_alarm", [True, False])
+def test_defragmenting_without_a_member_needs_the_alarm_and_a_quorum(lab, has_alarm):
+    down = ["rke-cp02", "rke-cp03"] if has_alarm else ["rke-cp03"]
+    faults = [{"faults": [{"etcd-fills": 95}]}, *([fault("etcd-alarm")] if has_alarm else [])]
+    result = lab.run("H7", *faults, *(fault("etcd-member-down", node=name) for name in down))
+    assert not re.search(r" defrag\b", result.text)
+    assert "If a server is gone for good" in result.text
 
 
 @pytest.mark.parametrize(

@@ -35,6 +35,8 @@ HARMLESS = [
     ("H5", EMPTY, r"/server/db/snapshots/\*"),
     ("before.snapshot-copy next.rollback", EMPTY, r"tail -c 32"),
     ("before.configuration next.configuration", EMPTY, r"/etc/hostname"),
+    # Only a journal that shows the FAULT state keeps an active keepalived from being a standby.
+    ("next.vip", WAYS, r"journalctl -b -u keepalived"),
     # Without this reply, every chart counts as installed, so `after` excuses no missing release.
     ("before.baseline", WAYS, r"owner%3Dhelm"),
     # These commands answer with their exit status, or print only what is wrong.

@@ -12,7 +12,7 @@ from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.procedures.rolls import rules
 from rke2_acceptance.procedures.rolls.events import EventType
 from rke2_acceptance.procedures.rolls.store import DamagedRollError, RollConflictError, RollStore
-from rke2_acceptance.records.report.advice import add_target_options
+from rke2_acceptance.records.standing.commands import add_target_options
 from rke2_acceptance.session.rolls.shared_state import SharedState
 from selftests.procedures.rolls.test_store import (
     EXAMPLES,

@@ -9,7 +9,7 @@ from rke2_acceptance.records.applylog.state import done_progress
 from rke2_acceptance.records.applylog.state.done_progress import CriterionState
 from rke2_acceptance.records.report.command import main
 from rke2_acceptance.records.report.console import format_done_lines
-from rke2_acceptance.records.report.standing import compute_standing
+from rke2_acceptance.records.standing.decision import compute_standing
 from selftests.records.applylog.log_builder import (
     IDENTITY,
     OTHER_IDENTITY,

@@ -75,9 +75,7 @@ def test_retroactive_attestation_counts_until_the_drill_is_run(story, drill, mea
 def test_gate_deferred_without_a_cluster_is_due_once_there_is_one():
     story = LogBuilder().decide("0.8", "DEFERRED", identity=None)
     assert satisfied_or_reason(story, "0.8") is True
-    assert (
-        satisfied_or_reason(story.bind(), "0.8") == "due now, the cluster exists: pytest --gate=0.8"
-    )
+    assert satisfied_or_reason(story.bind(), "0.8") == "due now, because the cluster exists"
 
 
 def test_gate_deferred_for_servers_that_had_not_joined_is_due_after_the_restore(story):

@@ -7,11 +7,10 @@ import pytest
 from rke2_acceptance.cluster.queries.milestones import INSPECTED_AFTERWARDS
 from rke2_acceptance.records.applylog.record import LineKind
 from rke2_acceptance.records.applylog.state.drills import find_unfinished_drills
-from rke2_acceptance.records.applylog.state.gate_status import list_gate_statuses
-from rke2_acceptance.records.report.advice import get_next_step
 from rke2_acceptance.records.report.console import format_status_lines
 from selftests.records.applylog.log_builder import AT, IDENTITY, OTHER_IDENTITY, build_record
 from selftests.records.applylog.test_done_progress import format_done, get_unsatisfied
+from selftests.records.next_step import get_next_step
 
 LOCK, STOP, RESET = [(step, "sending") for step in ("take the lock", "stop rke2-server", "reset")]
 DONE, FAILED = ("recovery", "done"), ("recovery", "failed")
@@ -105,13 +104,13 @@ def test_status_starts_with_the_undo_and_gives_the_next_command(killed):
     ]
     assert next(format_status_lines(killed.log, AT)).startswith("UNDO FAILED  C.6")
     log = killed.add(LineKind.LATCH, state="cleared", whole=True).log
-    assert "C.6 did not finish; call the lead" in get_next_step(list_gate_statuses(log), log)
+    assert "C.6 did not finish; call the lead" in get_next_step(log)
     log = killed.decide("C.6").log
     assert (
         list(format_status_lines(log, AT))[-1]
-        == "nothing remains: the Definition of Done is complete"
+        == "nothing remains: the Definition of Done is complete; last measured on 2026-11-30 03:04Z"
     )
-    assert get_next_step(list_gate_statuses(log), log) is None
+    assert get_next_step(log) is None
 
 
 def test_undo_is_settled_by_a_passing_drill_but_not_by_attestation(killed, story):
@@ -168,4 +167,4 @@ def test_only_a_drill_that_has_changed_something_needs_the_lead(applied, steps, 
         LineKind.GATE, "failed", identity=IDENTITY, **build_record("C.6", "FAIL").to_fields()
     )
     log = applied.add(LineKind.RUN_END, "failed", status=1).log
-    assert advice in get_next_step(list_gate_statuses(log), log)
+    assert advice in get_next_step(log)

@@ -22,7 +22,7 @@ from rke2_acceptance.records.report.pages.phases import list_phase_entries
 from rke2_acceptance.records.report.pages.sections import RunHistory
 from rke2_acceptance.records.report.pages.templating import render_log_page
 from rke2_acceptance.records.report.rolls import build_roll_status_cards
-from rke2_acceptance.records.report.standing import compute_standing
+from rke2_acceptance.records.standing.decision import compute_standing
 from selftests.operations.rolls.report.builders import NODES, TARGET, RollLog
 from selftests.records.applylog.log_builder import (
     AT,
@@ -172,9 +172,29 @@ def test_page_says_who_decided_what(done):
     text = render_first_screen(done.log)
     assert "G.2: FAIL, ACCEPTED but not repaired" in text
     assert "Decisions Grace accepted the FAIL of G.2: ticket 7 2026-12-01" in text
-    assert "Ada attested 0.3 2026-11-29" in text
+    assert "Ada attested 0.3: seen 2026-11-29" in text
     assert "Lead authorized 2 gates 2026-11-30 C.5 C.6" in text
     assert "Lead cleared the latch: repaired" in text
+
+
+def test_summary_quotes_each_statement_whole(done):
+    texts = {"0.3": "I have seen it. " * 60 + "It was another repository.", "F1.b": "<b>Grace"}
+    for gate, text in texts.items():
+        done.decide(gate, "ATTESTED", attested={"name": "Ada", "at": "", "text": text})
+    summary = render_first_screen(done.log)
+    assert f"Ada attested 0.3: {texts['0.3']}" in summary
+    assert "Ada attested F1.b: &lt;b&gt;Grace" in summary
+
+
+def test_a_withdrawal_replaces_the_statement_on_the_page(done):
+    statement = {"name": "Ada", "at": "2026-11-29T10:00:00Z", "text": "seen"}
+    done.decide("0.3", "ATTESTED", attested=statement)
+    done.decide("0.3", "UNKNOWN", withdrawn=statement | {"name": "Grace", "text": "not ours"})
+    summary = render_first_screen(done.log)
+    assert "Grace withdrew the attestation of 0.3: not ours" in summary
+    assert "Ada" not in summary
+    section = render_part(done.log, '<h2 id="attestations"', "</section>")
+    assert section.index("The attestation was withdrawn not ours") < section.index("seen Ada")
 
 
 def test_summary_explains_its_gates_and_has_the_warnings_and_deviations(done):

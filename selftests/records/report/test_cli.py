@@ -8,20 +8,23 @@ import pytest
 
 from rke2_acceptance.common.findings.verdicts import Verdict
 from rke2_acceptance.common.messages.text import format_age
+from rke2_acceptance.common.workstation.installation import COMMAND
 from rke2_acceptance.procedures import gates
 from rke2_acceptance.records.applylog.ledger import Ledger
 from rke2_acceptance.records.applylog.record import LineKind
-from rke2_acceptance.records.applylog.state.gate_status import list_gate_statuses
 from rke2_acceptance.records.applylog.state.log_state import LogState
-from rke2_acceptance.records.report import advice
 from rke2_acceptance.records.report.command import main
-from rke2_acceptance.records.report.remaining import format_phase_progress, list_remaining_steps
+from rke2_acceptance.records.report.remaining import format_phase_progress
+from rke2_acceptance.records.standing.commands import add_target_options, get_last_target_options
+from rke2_acceptance.records.standing.decision import compute_standing
+from rke2_acceptance.records.standing.remaining import list_remaining_steps
 from selftests.records.applylog.log_builder import (
     NODES,
     LogBuilder,
     get_passing_verdict,
     list_record_keys,
 )
+from selftests.records.next_step import get_next_step
 
 IDENTITY = "ab" * 32
 ATTEST_OPTIONS = " ".join(
@@ -49,9 +52,7 @@ def start(ledger, command="pytest --lab -m gate_b"):
 
 def next_command(ledger):
     lines = list(ledger.lines())
-    return advice.get_next_step(
-        list_gate_statuses(LogState.from_lines(lines)), LogState.from_lines(lines)
-    )
+    return get_next_step(LogState.from_lines(lines))
 
 
 def decide_phase(decide, phase, *, drills):
@@ -88,7 +89,7 @@ def test_a_phase_with_a_deferred_gate_says_so_and_comes_up_again():
     for gate in gates.list_phase_gates(gates.Phase.ZERO):
         verdict = "DEFERRED" if gate.id == "0.8" else get_passing_verdict(gate)
         story.decide(gate.id, verdict, identity=None)
-    done, due, later = format_phase_progress(story.log, list_gate_statuses(story.log))
+    done, due, later = format_phase_progress(story.log, compute_standing(story.log))
     assert due.startswith("due   phase B")
     assert done == "done  phase 0 (0.8 DEFERRED)"
     assert "F6, 0 (only 0.8), E" in later
@@ -104,9 +105,9 @@ def test_the_phase_of_a_failing_gate_is_due_before_an_earlier_phase(verdict):
             for key in list_record_keys(gate):
                 story.decide(key, get_passing_verdict(gate))
     story.decide("F0.plan", verdict)
-    statuses = list_gate_statuses(story.log)
-    progress = "\n".join(format_phase_progress(story.log, statuses))
-    assert advice.get_next_step(statuses, story.log) == "pytest --gate=F0.plan"
+    standing = compute_standing(story.log)
+    progress = "\n".join(format_phase_progress(story.log, standing))
+    assert get_next_step(story.log) == "pytest --gate=F0.plan"
     assert "due   phase F: F0.plan" in progress
     assert "0 (only 0.1" in progress
 
@@ -121,15 +122,15 @@ def test_advice_keeps_the_scenarios_unless_leaving_them_out_is_the_repair(
     decide("B.3", verdict)
     log = LogState.from_lines(list(ledger.lines()))
     options = ["--lab", "--scenario=a", "--scenario=b"]
-    assert advice.get_last_target_options(log) == (options if is_kept else ["--lab"])
-    assert advice.get_last_target_options(log, with_faults=True) == options
+    assert get_last_target_options(log) == (options if is_kept else ["--lab"])
+    assert get_last_target_options(log, with_faults=True) == options
 
 
 @pytest.mark.parametrize("command", ["rke2-acceptance status", "rke2-acceptance log status"])
 def test_status_in_a_hint_gets_only_the_options_that_it_accepts(command, monkeypatch):
-    monkeypatch.setattr(advice.COMMAND, "log", "rke2-acceptance log")
+    monkeypatch.setattr(COMMAND, "log", "rke2-acceptance log")
     target = ["--lab", "--lab-nodes=5", "--reports=logs", "--scenario=a"]
-    assert advice.add_target_options(command, target) == f"{command} --lab --reports=logs"
+    assert add_target_options(command, target) == f"{command} --lab --reports=logs"
 
 
 def test_a_deferred_gate_is_proposed_only_after_the_restore_test():
@@ -140,13 +141,13 @@ def test_a_deferred_gate_is_proposed_only_after_the_restore_test():
         for gate in gates.list_phase_gates(phase):
             for key in list_record_keys(gate) if gate.id != "0.8" else ():
                 story.decide(key, get_passing_verdict(gate))
-    statuses = list_gate_statuses(story.log)
-    assert advice.get_next_step(statuses, story.log) == "pytest -m 'gate_c and not drill'"
-    assert next(format_phase_progress(story.log, statuses)) == "done  phase B"
-    assert list(format_phase_progress(story.log, statuses))[1].startswith("due   phase C")
+    standing = compute_standing(story.log)
+    assert get_next_step(story.log) == "pytest -m 'gate_c and not drill'"
+    assert next(format_phase_progress(story.log, standing)) == "done  phase B"
+    assert list(format_phase_progress(story.log, standing))[1].startswith("due   phase C")
 
     story.restore().decide("F6-3")
-    assert advice.get_next_step(list_gate_statuses(story.log), story.log) == "pytest --gate=0.8"
+    assert get_next_step(story.log) == "pytest --gate=0.8"
 
 
 def test_the_next_commands_lead_through_the_whole_runbook():
@@ -154,13 +155,10 @@ def test_the_next_commands_lead_through_the_whole_runbook():
     story = LogBuilder()
     story.add(LineKind.RUN_START, nodes={role: list(names) for role, names in NODES.items()})
     story.add(LineKind.IDENTITY, identity=IDENTITY)
-    statuses = list_gate_statuses(story.log)
-    first = advice.get_advice(statuses, story.log)
-    announced = [step.step for step in list_remaining_steps(first, statuses, story.log)]
+    standing = compute_standing(story.log)
+    announced = [step.step for step in list_remaining_steps(standing, story.log)]
     commands = []
-    while command := advice.get_next_step(
-        list_gate_statuses(LogState.from_lines(story.lines)), LogState.from_lines(story.lines)
-    ):
+    while command := get_next_step(LogState.from_lines(story.lines)):
         assert command not in commands
         commands.append(command)
         for gate in list_selected_gates(command):

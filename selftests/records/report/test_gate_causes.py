@@ -12,7 +12,7 @@ import pytest
 from rke2_acceptance.cluster.queries.findings import Finding
 from rke2_acceptance.common.findings.causes import IF_INCONCLUSIVE, Cause
 from rke2_acceptance.common.findings.verdicts import CheckFailedError, InconclusiveError, Verdict
-from rke2_acceptance.operations.diagnosis.examination.gate_causes import find_keepalived_error
+from rke2_acceptance.operations.diagnosis.examination.keepalived_log import find_keepalived_error
 from rke2_acceptance.operations.diagnosis.repair_filter import END_THE_SPLIT
 from rke2_acceptance.procedures.gates import GATES, get_gate, select_procedure
 from rke2_acceptance.records.applylog.record import GateRecord
@@ -25,7 +25,7 @@ from rke2_acceptance.session.gate_causes import CauseFinder
 from rke2_acceptance.session.outcomes import GateAttempt
 from rke2_acceptance.session.records import serialize_failure, serialize_findings
 from selftests.components.gate_runner import run_gate
-from selftests.operations.health.harness import reply
+from selftests.operations.health.harness import merge, reply
 from selftests.operations.rolls.harness import serve_roll
 from selftests.passed import CONTROL_PLANES, NODES
 
@@ -170,6 +170,28 @@ SINGLE_FAULTS = {
         "`tls-san` in the rke2-server role's variables",
     ),
     "agent": (PHASE_E, [{"agent-down": "rke-cp02"}], "agent is not Ready on rke-cp02", "E.5"),
+    "silent kubelet": (
+        PHASE_E,
+        [{"node-ready": "rke-cp02"}],
+        "rke-cp02 is not Ready, because its kubelet does not report",
+        "Kubelet stopped posting",
+    ),
+    "no kube-proxy": (
+        ("E.3", "E.4"),
+        [{"kube-proxy-missing": "rke-cp02"}, {"cni-crash-loop": "rke-cp02"}],
+        "kube-proxy: no pod on rke-cp02",
+        "Cilium agent is not Ready on rke-cp02",
+    ),
+    "no kube-proxy, and an agent with its own error": (
+        ("E.3", "E.4"),
+        [
+            {"kube-proxy-missing": "rke-cp02"},
+            {"cni-crash-loop": "rke-cp02"},
+            {"pod-log": {"label": "k8s-app=cilium", "text": "level=fatal msg=no-bpffs"}},
+        ],
+        "kube-proxy: no pod on rke-cp02",
+        "no-bpffs",
+    ),
     "host down": (PHASE_E, [{"host-down": "rke-cp03"}], "rke-cp03 is unreachable", "E.5"),
     "no Cilium": (PHASE_E, ["cilium-not-installed"], "Cilium is not installed", "playbook"),
     "no operator": (
@@ -246,7 +268,9 @@ def test_a_server_without_a_node_explains_its_missing_member_only_if_it_never_jo
     run_gates, has_formed
 ):
     line = SimpleNamespace(fields={"gate": "C.1", "verdict": "PASS" if has_formed else "FAIL"})
-    log = SimpleNamespace(lines=[line], current=LogState().current, open_restore=None)
+    log = SimpleNamespace(
+        lines=[line], current=LogState().current, open_restore=None, rolls=LogState().rolls
+    )
     faults = [REMOVED_MEMBER, {"server-stopped": "rke-cp03"}, {"node-unregistered": "rke-cp03"}]
     cards = run_gates(["C.1", "C.4"], *faults, read_log=lambda: log)
     assert cards[0].headline == "rke-cp03: rke2-server.service is stopped"
@@ -460,3 +484,19 @@ def test_no_repair_is_offered_while_an_undo_is_open(run_gates, fault):
     for has_open_undo in (False, True):
         (card,) = run_gates(("C.1", "C.3[rke-cp02]", "C.4"), fault, has_open_undo=has_open_undo)
         assert {"No repair is offered" in step for step in card.rows["fix"]} == {has_open_undo}
+
+
+@pytest.mark.thorough
+@pytest.mark.parametrize(
+    ("error", "count"), [("authentication required", 1), ("app path does not exist", 2)]
+)
+def test_an_application_shares_the_card_of_a_repository_with_the_same_error(
+    run_gates, error, count
+):
+    repository = {"gitops-repository": {"state": "Failed", "message": "authentication required"}}
+    condition = {"type": "ComparisonError", "message": error}
+    status = {"status": {"sync": {"status": "Unknown"}, "conditions": [condition]}}
+    application = merge("Application", status, namespace="argocd", name="root")
+    cards = run_gates(("G.5", "G.6"), repository, changes=[application])
+    assert len(cards) == count
+    assert "the Git server refuses the credential" in cards[0].headline

@@ -25,7 +25,7 @@ from rke2_acceptance.records.report.pages.templating import (
 AT = datetime(2026, 11, 30, 3, 4, 5, tzinfo=UTC)
 IDENTITY = "ab" * 32
 EVIL = "</pre></details><script>alert(1)</script>\x1b[31m\u202e'\"&<img src=x onerror=alert(1)>"
-VOID = {"meta", "img", "input"}
+VOID = {"meta", "img", "input", "wbr"}
 
 
 class Structure(HTMLParser):

@@ -9,10 +9,10 @@ from hypothesis import strategies as st
 from rke2_acceptance.procedures.gates import GATES, Phase
 from rke2_acceptance.records.applylog.record import LineKind
 from rke2_acceptance.records.applylog.state.gate_status import list_gate_statuses
-from rke2_acceptance.records.report.advice import get_advice
 from rke2_acceptance.records.report.console import format_done_lines, format_status_lines
 from rke2_acceptance.records.report.pages.phases import list_phase_entries
-from rke2_acceptance.records.report.remaining import list_remaining_steps
+from rke2_acceptance.records.standing.decision import compute_standing
+from rke2_acceptance.records.standing.remaining import list_remaining_steps
 from selftests.records.applylog.log_builder import (
     AT,
     NODES,
@@ -42,8 +42,7 @@ def adopt(without=(Phase.ZERO, Phase.W, Phase.F), stopped="unit", **start_fields
 
 def list_steps(story):
     log = story.log
-    statuses = list_gate_statuses(log)
-    return list_remaining_steps(get_advice(statuses, log), statuses, log)
+    return list_remaining_steps(compute_standing(log), log)
 
 
 def format_status(story):
@@ -121,7 +120,8 @@ def test_the_snapshots_are_attested_only_without_access_to_proxmox():
 def test_a_deferred_drill_leaves_nothing_for_later():
     story = adopt(without=(), stopped="killall").decide("G.9", "DEFERRED")
     assert format_status(story).endswith(
-        "F, G (G.9 DEFERRED)\nnothing remains: the Definition of Done is complete"
+        "F, G (G.9 DEFERRED)\nnothing remains: the Definition of Done is complete; "
+        "last measured on 2026-11-30 03:04Z"
     )
 
 

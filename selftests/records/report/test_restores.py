@@ -30,11 +30,12 @@ from rke2_acceptance.records.applylog.state.log_state import LogExcerpt, LogStat
 from rke2_acceptance.records.monitoring.restore import add_restore
 from rke2_acceptance.records.monitoring.result import build_result
 from rke2_acceptance.records.report import restore_summary
-from rke2_acceptance.records.report.advice import get_drill_advice, make_command_formatter
 from rke2_acceptance.records.report.console import format_status_lines
 from rke2_acceptance.records.report.layout import format_cards
 from rke2_acceptance.records.report.pages import render
 from rke2_acceptance.records.report.restore import build_restore_cards
+from rke2_acceptance.records.standing.advice import get_drill_advice
+from rke2_acceptance.records.standing.commands import make_command_formatter
 from rke2_acceptance.session.restore.waits import announce_waits
 from selftests.operations.health.harness import load_example
 from selftests.records.applylog.log_builder import (
@@ -305,6 +306,23 @@ def test_a_restore_outranks_only_an_attestation(runs, verdict, is_cited):
         )
     assert get_restore_row(runs).state == "met"
     assert get_restore_row(runs).is_met_by_restore is is_cited
+
+
+@pytest.mark.parametrize("keeps_data", [False, True])
+def test_a_restore_counts_for_the_check_after_a_restore_test_that_was_not_done(runs, keeps_data):
+    def list_open_ids():
+        return {proof.gate for proof in compute_done_progress(runs.log).unsatisfied}
+
+    runs.bind().decide("C.1")
+    for gate_id in ("F6-3", "F6-1R", "F6-2R"):
+        runs.decide(gate_id, "DEFERRED", adopted={"result": "not done"})
+    assert "F6-1R" in list_open_ids()
+    runs.attempt.database_indexes = {SERVER.name: 7} if keeps_data else {}
+    runs.reset()
+    runs.add(LineKind.STEP, step="the reset has begun", restore="first")
+    runs.finish()
+    assert ("F6-1R" in list_open_ids()) is keeps_data
+    assert {"C.1", "F6-2R"} <= list_open_ids()
 
 
 def test_keeping_the_data_does_not_test_a_snapshot(runs):

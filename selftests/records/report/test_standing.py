@@ -10,8 +10,9 @@ from rke2_acceptance.records.applylog.holder import ADVICE_FIELD
 from rke2_acceptance.records.applylog.record import LineKind
 from rke2_acceptance.records.applylog.state.gate_status import StatusEvaluator
 from rke2_acceptance.records.report.console import format_done_lines, format_status_lines
+from rke2_acceptance.records.report.open_cards import build_open_cards
 from rke2_acceptance.records.report.overview import format_overview
-from rke2_acceptance.records.report.standing import compute_standing
+from rke2_acceptance.records.standing.decision import compute_standing
 from selftests.operations.rolls.report.builders import NODES, RollLog
 from selftests.records.applylog.log_builder import (
     AT,
@@ -142,14 +143,15 @@ def test_a_roll_also_loses_and_identifies_the_cluster(done):
 
 @pytest.mark.parametrize(
     ("node", "age", "repair"),
-    [(NODES[0], 1, "Run health again"), (NODES[1], 1, "Restart"), (NODES[0], -1, "Restart")],
+    [(NODES[0], 1, "Run health again"), (NODES[1], 1, "Renew"), (NODES[0], -1, "Renew")],
 )
 def test_health_comes_before_a_repair_that_a_roll_may_have_made(node, age, repair):
     roll = RollLog().open(NODES).reserve(NODES[0]).event("node-passed", NODES[0])
     story = LogBuilder(roll.lines).bind()
-    finding = {"code": "H4.expiry", "subject": node, "message": "expires", "fix": ["Restart it."]}
+    finding = {"code": "H4.expiry", "subject": node, "message": "expires", "fix": ["Renew it."]}
+    finding["effects"] = [["harmless"]]
     record = build_record("H4", Verdict.FAIL, facts={"results": [finding]})
     record = replace(record, started=roll.now - timedelta(days=age))
     story.add(LineKind.CHECK, identity=IDENTITY, **record.to_fields())
-    (card,) = compute_standing(story.log).cards
+    (card,) = build_open_cards(compute_standing(story.log), story.log)
     assert card.rows["fix"][0].startswith(repair)

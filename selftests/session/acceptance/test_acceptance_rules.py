@@ -124,6 +124,12 @@ def test_only_a_failure_that_counts_is_accepted(site):
     assert "could not be identified" in site.accept("E.0")
 
 
+def test_the_refusal_for_a_wiped_cluster_says_that_its_data_is_gone(site):
+    site.measure("E.0", "wrong")
+    site.run.write_log(LineKind.IDENTITY, identity=None, reason=None)
+    assert "data is gone" in site.accept("E.0")
+
+
 def test_a_gate_that_is_left_out_is_not_accepted(site):
     site.measure("E.0", "wrong")
     site.run.graph = site.run.graph.procedure.expand({}, frozenset())

@@ -27,8 +27,7 @@ from rke2_acceptance.records.applylog.declarations import DIGEST_FACT, describe_
 from rke2_acceptance.records.applylog.record import LineKind
 from rke2_acceptance.records.applylog.state.drills import find_unfinished_drills
 from rke2_acceptance.records.applylog.state.gate_status import list_gate_statuses
-from rke2_acceptance.records.report.advice import get_next_step
-from rke2_acceptance.records.report.drill_advice import list_undo_steps
+from rke2_acceptance.records.standing.drill_advice import list_undo_steps
 from rke2_acceptance.session.arguments.invocation import FIXTURES_PACKAGE
 from rke2_acceptance.session.commands import maintenance
 from rke2_acceptance.session.leftovers import unfinished_drills
@@ -36,6 +35,7 @@ from rke2_acceptance.session.outcomes import NotRunError
 from selftests.drills.refusals.harness import Hosts, runbook_cluster
 from selftests.drills.refusals.test_manager import build_manager
 from selftests.records.applylog.log_builder import IDENTITY, NODES, LogBuilder, build_record
+from selftests.records.next_step import get_next_step
 
 DECLARATIONS = Declarations(
     (PhaseDeclaration("shop", "The shop", "test_a.py:1"),),
@@ -69,7 +69,7 @@ def list_undos(story):
 
 def get_advice(story):
     log = story.log
-    return get_next_step(list_gate_statuses(log), log)
+    return get_next_step(log)
 
 
 def is_satisfied(story):

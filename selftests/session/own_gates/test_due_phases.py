@@ -6,7 +6,8 @@ import pytest
 from rke2_acceptance.records.applylog.record import LineKind
 from rke2_acceptance.records.report.console import format_status_lines
 from rke2_acceptance.records.report.run_summary import build_run_cards
-from selftests.records.applylog.log_builder import AT, NODES, LogBuilder
+from rke2_acceptance.records.standing.decision import compute_standing
+from selftests.records.applylog.log_builder import AT, IDENTITY, NODES, LogBuilder, build_record
 from selftests.session.own_gates.test_declarations import decide, define, start_run
 
 OWN_PHASE = "phase('own', 'Own')\n" + define("'own.1'")
@@ -32,7 +33,7 @@ def test_only_the_teams_phases_are_due(repository):
     assert builder.log.build_graph().recheck_step.value == "own"
 
     status = format_status(decide(builder, "own.1"))
-    assert status.endswith("done  phase own\nnothing remains: every gate of your runbook is done")
+    assert "done  phase own\nnothing remains: every gate of your runbook is done; last" in status
 
 
 def test_a_built_in_phase_is_due_if_the_teams_phase_waits_for_it(repository):
@@ -101,3 +102,14 @@ def test_second(): assert True
 def test_drill(): assert True
 """
     assert start(repository, source).log.build_graph().exclude_repeated_gates(keys) == named
+
+
+def test_the_teams_runbook_is_not_done_while_a_gate_that_it_needs_is_only_accepted(repository):
+    builder = start(repository, OWN_PHASE.replace("'own.1'", "'own.1', after='C.4'"))
+    acceptance = {"name": "Ada", "at": "2026-11-30T03:04:05Z", "reason": "ticket 7"}
+    failure = build_record("C.4", "FAIL").to_fields()
+    builder.add(LineKind.GATE, identity=IDENTITY, accepted=acceptance, **failure)
+    status = format_status(decide(builder, "own.1"))
+    assert "nothing remains" not in status
+    assert "every gate of your runbook is done" not in status
+    assert not compute_standing(builder.log).is_complete

@@ -177,7 +177,7 @@ def test_the_result_is_inconclusive_if_no_server_answers(servers):
 
 def test_a_server_that_is_about_to_reboot_has_not_returned_yet(servers):
     guard = servers.guard
-    limits = replace(guard.cluster.limits, server_stop=600.0, reboot=600.0, vip_poll=0.001)
+    limits = replace(guard.cluster.limits, server_stop=60.0, reboot=60.0, vip_poll=0.001)
     guard.cluster = replace(guard.cluster, limits=limits)
     guard.measure_before_test()
     servers.send(FIRST, "REBOOT")
@@ -217,6 +217,17 @@ def test_an_agent_whose_power_off_is_still_to_come_gets_a_note(servers, boot_id,
     servers.guard.wait_for_servers(Mock())
     assert ("may power it off" in str(servers.guard.add_note.mock_calls)) is has_note
     assert servers.guard.warnings == []
+
+
+def test_an_agent_that_goes_off_after_the_test_has_ended_gets_a_warning(servers):
+    guard = servers.guard
+    limits = replace(guard.cluster.limits, server_stop=60.0, reboot=60.0, vip_poll=0.001)
+    guard.cluster = replace(guard.cluster, limits=limits)
+    guard.measure_before_test()
+    servers.send(AGENT, "POWER_OFF")
+    guard.wait_for_servers(lambda *_: servers.down.add(AGENT))
+    assert guard.warnings[0].startswith(f"the drill has left {AGENT.name} stopped")
+    guard.add_note.assert_not_called()
 
 
 @pytest.mark.parametrize("effect", ["STOP", "KILLALL", "POWER_OFF"])

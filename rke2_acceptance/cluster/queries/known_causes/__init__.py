@@ -77,7 +77,7 @@ class DisruptiveRepair(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     """A repair that moves data, removes a Node or an etcd member, or kills pods.
 
     Attributes:
-        steps: What to do, with the placeholders of `KnownCause.repair`.
+        steps: What to do, one action to a line, with the placeholders of `KnownCause.repair`.
         effects: What the steps do.
         requires: What must have been measured for the steps to be printed.
         otherwise: What to do instead.
@@ -190,8 +190,10 @@ class KnownCause(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
         if self.restart:
             steps.append(Fix(self.restart.format_map(names), Effect.STOPS_NODE))
         if rest := self.disruptive:
-            text = rest.steps.format_map(names)
-            steps.append(Fix(text, *rest.effects, requires=rest.requires, otherwise=rest.otherwise))
+            steps += (
+                Fix(line, *rest.effects, requires=rest.requires, otherwise=rest.otherwise)
+                for line in rest.steps.format_map(names).splitlines()
+            )
         return tuple(steps)
 
 

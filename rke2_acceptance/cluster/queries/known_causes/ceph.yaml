@@ -25,8 +25,8 @@ ceph-full:
 ceph-image-in-use:
   match: ['rbd (image )?\S+ is still being used']
   meaning: another client still has the RBD image open, usually the node on which the pod ran before
-  repair: Have Ceph's administrator find that client with `rbd status POOL/IMAGE`. If its node is down, bring it back. Do not force the image free while that client may still write.
-  effects: [starts]
+  repair: Have Ceph's administrator find that client with `rbd status POOL/IMAGE`. If its node is down, bring it back. If it is gone for good, power the machine off first, and only then give its Node the taint `node.kubernetes.io/out-of-service=nodeshutdown:NoExecute`, which releases its volumes. Do not force the image free while that client may still write.
+  effects: [changes-etcd, starts]
   source: ceph/ceph-csi:internal/rbd/rbd_attach.go
 
 # A parameter is invalid.
@@ -42,6 +42,12 @@ ceph-pool-missing:
   repair: Ask Ceph's administrator for the pool's name, which `ceph osd pool ls` shows. Correct the class's `pool`, or have the pool created and initialized.
   effects: [changes-etcd]
   source: rook/rook#7362
+ceph-invalid-features:
+  match: ['desc = (invalid feature\b|feature \S+ requires \S+ (to be set|for mounter))']
+  meaning: the driver rejects the StorageClass's imageFeatures
+  repair: Set `imageFeatures` to `layering`, or to a list of features that the driver supports, with those that they depend on. A class has to be created again to change its parameters.
+  effects: [changes-etcd]
+  source: ceph/ceph-csi#1937
 ceph-not-supported:
   match: ['(?<!connecting failed: )(rados|rbd): ret=-95\b']
   meaning: Ceph does not support the operation, and the error number does not say why

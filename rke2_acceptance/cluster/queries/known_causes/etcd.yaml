@@ -20,10 +20,19 @@ etcd-duplicate-name:
   edits: in-part
   source: k3s-io/k3s#4803
   disruptive:
-    steps: &rejoin-steps 'Most servers vote in a cluster that has this Node, and this member is down, so it can join again: take a snapshot on another server, run rke2-killall.sh on this one, check that nothing listens on port 2380, and delete its Node. If `etcdctl member list` still has its member, remove that member by its ID. Move its server/db aside, make sure that `server` and `token` lead to the others, and start RKE2.'
+    steps: &rejoin-steps |-
+      Most servers vote in a cluster that has this Node, and this member is down, so it can join again:
+      1. take a snapshot on another server
+      2. run rke2-killall.sh on this one
+      3. check that nothing listens on port 2380
+      4. delete its Node
+      5. if `etcdctl member list` still has its member, remove that member by its ID
+      6. move its server/db aside
+      7. make sure that `server` and `token` lead to the others
+      8. start RKE2
     effects: [runs-killall, changes-etcd, deletes, starts]
     requires: [member-is-down, peers-have-quorum, etcd-has-majority, cluster-has-node, ports-are-not-blocked, node-is-not-ready]
-    otherwise: &keep-etcd Leave etcd's data and members as they are, and bring back any other server that is down. Only if no server has intact data, see `rke2-acceptance restore --help`.
+    otherwise: &keep-etcd Leave etcd's data and members as they are, and bring back any other server that is down. If one is gone for good, see "An etcd member is dead for good" in docs/troubleshooting.md. Only if no server has intact data, see `rke2-acceptance restore --help`.
 etcd-member-removed:
   match: ['member has been permanently removed', 'this node has been removed from the cluster']
   logs: [journal, etcd]
@@ -53,7 +62,7 @@ etcd-unhealthy-cluster:
   source: rancher/rke2#5080
   disruptive:
     steps: If one is stale, take a snapshot, and remove only that member by its ID.
-    effects: [changes-etcd]
+    effects: [changes-etcd, changes-etcd-itself]
     requires: [member-is-down, peers-have-quorum, etcd-has-majority, ports-are-not-blocked]
     otherwise: *keep-etcd
   can_follow_from_closed_port: true
@@ -135,7 +144,7 @@ etcd-quota:
   logs: [node, message]
   meaning: etcd's database has reached its quota, and refuses writes
   repair: Take a snapshot. Then compact etcd and defragment one member at a time, or raise quota-backend-bytes in `etcd-arg`. Disarm the alarm, and take another snapshot, because the first one contains the alarm.
-  effects: [changes-etcd]
+  effects: [changes-etcd, changes-etcd-itself]
   edits: in-part
   source: etcd-io/etcd:api/v3rpc/rpctypes/error.go
 etcd-damaged:

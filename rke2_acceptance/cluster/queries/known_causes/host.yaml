@@ -55,13 +55,20 @@ reservation-too-large:
   edits: setting
   restart: Then restart {unit}.
   source: kubernetes/kubernetes:pkg/kubelet/cm/node_container_manager_linux.go
+etcd-port-in-use:
+  match: [':23(79|8\d): bind: address already in use']
+  meaning: a port that {program} needs is in use by another process
+  diagnose: sudo ss -ltnp
+  repair: If the etcd of this installation holds the port, leave it running, and check whether an `etcd-arg` names the port. If it is another program, or an etcd that an earlier installation has left running, find out whether that is needed, and then stop it or give it another port.
+  effects: [stops]
+  edits: in-part
+  source: SUSE KB 000021884
 port-in-use:
   match: ['address already in use']
   meaning: a port that {program} needs is in use by another process
   diagnose: sudo ss -ltnp
-  repair: Find out whether the program that holds the port is needed, and then stop it or give it another port. If it is RKE2's own etcd, leave it running and remove the `etcd-arg` that names the port.
+  repair: Find out whether the program that holds the port is needed, and then stop it or give it another port.
   effects: [stops]
-  edits: in-part
   source: SUSE KB 000021884
 
 both-units:

@@ -66,10 +66,15 @@ csi-driver-unregistered:
 volume-attached-elsewhere:
   match: ['multi-attach error']
   meaning: the volume is still attached to another node
-  repair: Find the pod that uses it there. A Deployment with such a volume needs the strategy Recreate. If that node is down, bring it back. Do not force a detach while it may still write.
+  repair: Find the pod that uses it there. A Deployment with such a volume needs the strategy Recreate. If that node is down, bring it back. If it is gone for good, power the machine off first, and only then give its Node the taint `node.kubernetes.io/out-of-service=nodeshutdown:NoExecute`, which releases its volumes. Do not force a detach while it may still write.
   effects: [changes-etcd, starts]
   source: kubernetes/kubernetes:pkg/controller/volume/attachdetach/reconciler/reconciler.go
   is_symptom: true
+volume-not-released:
+  meaning: the volume is still attached to a node on which no pod uses it
+  repair: Find out on that node why the volume is not unmounted and detached. Read the logs of its kubelet and of the driver's plugin, and look for a mount or a process that still uses the device. Do not force a detach while that node may still write.
+  effects: [harmless]
+  source: ceph/ceph-csi#3873
 no-storage-class:
   match: ['no storage class is set']
   meaning: the claim names no StorageClass, and no volume fits it

@@ -23,7 +23,7 @@ etcd-peers-unreachable:
   match: ['(?<!127\.0\.0\.1)(?<!\[::1\]):(2380|2379): (connect: (no route|connection|network)|i/o timeout)', 'prober detected unhealthy status (eof|read)']
   meaning: this server cannot reach the etcd of another server
   repair: Start the other servers, and check that ports 2379 and 2380 are open between them. If the quoted address is on an interface that the servers do not share, its server has joined without the right `node-ip`. Do not remove a member or reset the cluster.
-  effects: [starts]
+  effects: [starts-servers]
   source: etcd-io/etcd:server/etcdserver/api/rafthttp/probing_status.go
   is_symptom: true
   can_follow_from_closed_port: true
@@ -46,7 +46,7 @@ api-unreachable:
   match: ['(?<!127\.0\.0\.1)(?<!\[::1\]):(6443|9345): (connect: (no route|connection|network)|i/o timeout)']
   meaning: '{program} cannot reach the server at the quoted address'
   repair: If that server still exists, start it and open ports 6443 and 9345. Otherwise correct `server`.
-  effects: [starts]
+  effects: [starts-servers]
   edits: in-part
   restart: Then restart {unit} if you have changed `server`.
   source: rancher/rke2-docs:docs/install/requirements.md
@@ -112,7 +112,7 @@ etcd-no-leader:
   ended_by: 'elected leader|changed leader'
   meaning: this etcd member asks the others for votes, and has no leader
   repair: Start the other servers, and check port 2380 between them. Do not remove a member or reset the cluster while they can be brought back.
-  effects: [starts]
+  effects: [starts-servers]
   source: etcd-io/raft:raft.go
   is_symptom: true
   can_follow_from_closed_port: true
@@ -121,8 +121,8 @@ etcd-unresponsive:
   other_line: 'failed to test (data store|etcd)|local (etcd|datastore)'
   logs: [journal]
   meaning: this server's etcd does not answer RKE2 in time, because it has no quorum, hangs or has stopped
-  repair: Bring back any other etcd server that is down, and check this host's disk and load.
-  effects: [starts]
+  repair: Bring back any other etcd server that is down, and check this host's disk and load. If a server is gone for good, see "An etcd member is dead for good" in docs/troubleshooting.md.
+  effects: [starts-servers]
   source: rancher/rke2#11056
   is_symptom: true
   disruptive:
@@ -216,7 +216,7 @@ nodes-are-full:
   match: ['nodes are available: (?!.*volume).*(insufficient [a-z]|too many pods)']
   logs: [message]
   meaning: no suitable node has enough of the quoted resource for the pod
-  repair: Bring back any node that is down or cordoned. Otherwise lower the requests of this pod or of others, or add capacity.
+  repair: Bring back any node that is down or cordoned. If there is none, or it is gone for good, lower the requests of this pod or of others, or add capacity.
   effects: [changes-etcd]
   source: kubernetes/kubernetes:pkg/scheduler/framework/plugins/noderesources/fit.go
   is_symptom: true
@@ -232,7 +232,7 @@ pod-placement-rules:
   match: ['nodes are available: (?!.*volume).*(pods? (anti-)?affinity rules|topology spread constraints)']
   logs: [message]
   meaning: the pod's rules about other pods leave no node for it
-  repair: Bring back any node that is down. Otherwise add a node, lower the number of replicas, or relax the quoted rule.
+  repair: Bring back any node that is down. If there is none, or it is gone for good, add a node, lower the number of replicas, or relax the quoted rule.
   effects: [changes-etcd]
   source: kubernetes/kubernetes:pkg/scheduler/framework/plugins/interpodaffinity/filtering.go
   is_symptom: true

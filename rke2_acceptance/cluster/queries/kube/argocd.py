@@ -1,11 +1,12 @@
-"""The model of Argo CD's Application. The API omits empty fields and never writes `null`.
+"""The models of Argo CD's Application and ApplicationSet.
 
-The timestamps that Argo CD writes are parsed leniently. An invalid one counts as missing, and the
-checks report that.
+The API omits empty fields and never writes `null`. The timestamps that Argo CD writes are parsed
+leniently. An invalid one counts as missing, and the checks report that.
 """
 
 from __future__ import annotations
 
+from fnmatch import fnmatchcase
 from typing import TYPE_CHECKING, Any, ClassVar
 
 from msgspec import UNSET, UnsetType, field
@@ -40,6 +41,8 @@ class ManagedResource(Struct, frozen=True):
     hook_phase: str = ""
     sync_phase: str = ""
     hook_type: str = ""
+    # This is set only in the status.
+    sync_wave: int = 0
 
     @property
     def has_failed(self) -> bool:
@@ -54,7 +57,7 @@ class _Source(Struct, frozen=True):
     repo: str = field(name="repoURL", default="")
     path: str = ""
     target_revision: str = ""
-    # These are only compared, to learn whether the source has changed since the last sync.
+    # These are only compared, to learn whether the source has changed since it was checked.
     chart: Any = None
     ref: Any = None
     name: Any = None
@@ -79,6 +82,7 @@ class _SyncPolicy(Struct, frozen=True):
     # `automated: {}` turns it on, and leaving it out means manual sync.
     automated: _Automated = _Automated(enabled=False)
     sync_options: tuple[str, ...] = ()
+    managed_namespace_metadata: Struct | None = None
 
     @property
     def respects_ignored_differences(self) -> bool:
@@ -102,6 +106,20 @@ class IgnoredDifference(Struct, frozen=True):
     json_pointers: tuple[str, ...] = ()
     jq_path_expressions: tuple[str, ...] = ()
 
+    def matches(self, resource: ManagedResource) -> bool:
+        """Return whether the rule applies to the object."""
+        return (
+            _matches_glob(resource.group, self.group)
+            and _matches_glob(resource.kind, self.kind)
+            and self.namespace in {"", resource.namespace}
+            and self.name in {"", resource.name}
+        )
+
+
+def _matches_glob(text: str, pattern: str) -> bool:
+    """Return whether Argo CD's pattern may match. One with `{a,b}` is taken to match anything."""
+    return "{" in pattern or fnmatchcase(text, pattern)
+
 
 class ApplicationSpec(Struct, frozen=True):
     """The desired state of an Application."""
@@ -112,6 +130,7 @@ class ApplicationSpec(Struct, frozen=True):
     destination: _Destination = _Destination()
     sync_policy: _SyncPolicy = _SyncPolicy()
     ignore_differences: tuple[IgnoredDifference, ...] = ()
+    source_hydrator: Struct | None = None
 
 
 class _Initiator(Struct, frozen=True):
@@ -124,7 +143,7 @@ class _SyncStrategy(Struct, frozen=True):
 
 class _SyncRequest(Struct, frozen=True):
     dry_run: bool = False
-    sync_strategy: _SyncStrategy = _SyncStrategy()
+    sync_strategy: _SyncStrategy = _SyncStrategy()  # Only users' tests may read this.
     resources: tuple[ManagedResource, ...] = ()
 
 
@@ -176,13 +195,6 @@ class Operation(Struct, frozen=True):
         return self.phase in {"Failed", "Error"}
 
     @property
-    def has_run_all_hooks(self) -> bool:
-        """Return whether it was a successful full sync, whose result lists any hooks."""
-        request = self.order.sync
-        skips_hooks = request.resources or request.sync_strategy.apply is not None
-        return self.phase == "Succeeded" and not (skips_hooks or request.dry_run)
-
-    @property
     def resources(self) -> tuple[ManagedResource, ...]:
         """Return the objects that the sync applied or would prune."""
         return self.result.resources or self.order.sync.resources
@@ -193,7 +205,9 @@ class _ComparedTo(Struct, frozen=True):
     sources: tuple[_Source, ...] = ()
 
 
-class _SyncStatus(Struct, frozen=True):
+class SyncStatus(Struct, frozen=True):
+    """The result of the last comparison with Git."""
+
     status: str = ""
     revision: str = ""
     compared_to: _ComparedTo | UnsetType = UNSET
@@ -211,7 +225,7 @@ class ApplicationStatus(Struct, frozen=True):
     It is empty before the first comparison.
     """
 
-    sync: _SyncStatus = _SyncStatus()
+    sync: SyncStatus = SyncStatus()
     health: _HealthStatus = _HealthStatus()
     conditions: tuple[_Condition, ...] = ()
     resources: tuple[ManagedResource, ...] = ()
@@ -228,3 +242,17 @@ class ApplicationObject(Object, frozen=True):
     spec: ApplicationSpec = ApplicationSpec()
     status: ApplicationStatus = ApplicationStatus()
     operation: Any = UNSET
+
+
+class _ApplicationSetStatus(Struct, frozen=True):
+    resources: tuple[ManagedResource, ...] = ()
+    # This exceeds the length of `resources` if the controller has truncated that list.
+    resources_count: int = 0
+
+
+class ApplicationSetObject(Object, frozen=True):
+    """An ApplicationSet. Its status lists the Applications that it has generated."""
+
+    kind_name: ClassVar[str] = "ApplicationSet"
+    path: ClassVar[str] = "/apis/argoproj.io/v1alpha1/applicationsets"
+    status: _ApplicationSetStatus = _ApplicationSetStatus()

@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 from base64 import b64decode
-from typing import ClassVar
+from typing import Any, ClassVar
 
 from msgspec import field
 
-from rke2_acceptance.cluster.queries.kube.model import Object
+from rke2_acceptance.cluster.queries.kube.model import Metadata, Object, Struct, Write
 from rke2_acceptance.cluster.queries.results import ParseError
 
 
@@ -18,6 +18,27 @@ class ConfigMap(Object, frozen=True):
     path: ClassVar[str] = "/api/v1/configmaps"
     data: dict[str, str] = field(default_factory=dict)
     immutable: bool = False
+
+
+class _OwnedFields(Struct, frozen=True):
+    data: dict[str, Any] = field(name="f:data", default_factory=dict)
+
+
+class _FieldManager(Write, frozen=True):
+    manager: str = ""
+    fields_v1: _OwnedFields = _OwnedFields()
+
+
+class MetadataWithOwners(Metadata, frozen=True):
+    """Metadata with the owner of each key, which no other check needs to decode."""
+
+    managed_fields: tuple[_FieldManager, ...] = ()
+
+
+class ConfigMapWithOwners(ConfigMap, frozen=True):
+    """A ConfigMap whose metadata says who has written each key."""
+
+    metadata: MetadataWithOwners
 
 
 class Secret(Object, frozen=True):

@@ -145,7 +145,13 @@ class _IpamSpec(Struct, frozen=True):
     pools: _IpamPools = _IpamPools()
 
 
+class _CiliumNodeAddress(Struct, frozen=True):
+    type: str = ""
+    ip: str = ""
+
+
 class _CiliumNodeSpec(Struct, frozen=True):
+    addresses: tuple[_CiliumNodeAddress, ...] | None = None
     ipam: _IpamSpec = _IpamSpec()
 
 
@@ -168,6 +174,11 @@ class CiliumNodeObject(Object, frozen=True):
     path: ClassVar[str] = "/apis/cilium.io/v2/ciliumnodes"
     spec: _CiliumNodeSpec = _CiliumNodeSpec()
     status: _CiliumNodeStatus = _CiliumNodeStatus()
+
+    @property
+    def internal_addresses(self) -> list[str]:
+        """Return the addresses that the agent has published for its host, which are untrusted."""
+        return [entry.ip for entry in self.spec.addresses or () if entry.type == "InternalIP"]
 
 
 class _AddressPair(Struct, frozen=True):

@@ -70,7 +70,9 @@ class OwnerReference(Struct, frozen=True):
     api_version: str = ""
 
 
-class _Write(Struct, frozen=True):
+class Write(Struct, frozen=True):
+    """An entry of `managedFields`."""
+
     time: Time | None = None
 
 
@@ -90,7 +92,7 @@ class Metadata(Reference, frozen=True):
     deletion_timestamp: str | None = None
     deletion_grace_period_seconds: int = 0
     owner_references: tuple[OwnerReference, ...] = ()
-    managed_fields: tuple[_Write, ...] = ()
+    managed_fields: tuple[Write, ...] = ()
 
     def __post_init__(self) -> None:
         # A malformed timestamp makes the object unreadable, whichever check reads it.

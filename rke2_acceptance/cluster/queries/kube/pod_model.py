@@ -274,6 +274,11 @@ class _PodStatus(Status, frozen=True):
     ephemeral_container_statuses: tuple[ContainerStatus, ...] = ()
 
     @property
+    def running_init_containers(self) -> list[ContainerStatus]:
+        """Return the init containers that run. In a Ready pod, these are its native sidecars."""
+        return [item for item in self.init_container_statuses if item.state.running]
+
+    @property
     def blocking_init_container(self) -> str:
         """Return the name of the init container that keeps all others from starting, or ""."""
         # A sidecar is listed among them, but the next one starts as soon as the sidecar runs.

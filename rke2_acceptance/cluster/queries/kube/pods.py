@@ -69,7 +69,7 @@ _JSON_FIELDS = (
 
 @dataclass(frozen=True, slots=True)
 class Container:
-    """The status of a regular container (not an init container), as the kubelet reports it.
+    """The status of a container, as the kubelet reports it.
 
     Attributes:
         reason: Why the container is waiting or terminated, such as `ImagePullBackOff` or
@@ -114,6 +114,7 @@ class Pod:
         controller: Its controller, or None for a bare pod.
         empty_dir_volumes: The names of its emptyDir volumes, whose data is deleted with the pod.
         blocking_init_container: The init container that keeps the others from starting, if any.
+        sidecars: The init containers that are running. `containers` has only the regular ones.
     """
 
     namespace: str
@@ -141,6 +142,7 @@ class Pod:
     tolerations: tuple[Toleration, ...] = ()
     restart_policy: str = "Always"
     blocking_init_container: str = ""
+    sidecars: tuple[Container, ...] = ()
 
     @property
     def finished(self) -> bool:
@@ -295,6 +297,7 @@ def _convert_pod(pod: PodObject) -> Pod:
             *affinity_labels,
         ),
         containers=tuple(map(_convert_container, status.container_statuses)),
+        sidecars=tuple(map(_convert_container, status.running_init_containers)),
         conditions=status.conditions,
         deleting=pod.deleting,
         accepted_by_kubelet=status.start_time is not None,
@@ -430,7 +433,7 @@ def _summarize_pod(pod: PodObject, template: _Template) -> PodSummary:
         name=metadata.name,
         namespace=intern(metadata.namespace),
         uid=metadata.uid,
-        workload=intern(f"{metadata.namespace}/{_name_workload(metadata.name, owner)}"),
+        workload=intern(f"{metadata.namespace}/{name_workload(metadata.name, owner)}"),
         owner=intern(owner.kind),
         node=intern(spec.node_name),
         phase=intern(status.phase),
@@ -476,7 +479,7 @@ def _is_noteworthy(container: ContainerStatus) -> bool:
     return end is not None and end.reason != "Completed"
 
 
-def _name_workload(pod: str, owner: OwnerReference) -> str:
+def name_workload(pod: str, owner: OwnerReference) -> str:
     """Return the name of the pod's Deployment, CronJob or other controller, or else its own."""
     if owner.kind == "ReplicaSet":
         return owner.name.rpartition("-")[0] or owner.name

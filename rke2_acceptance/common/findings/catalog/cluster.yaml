@@ -9,7 +9,7 @@ H15.mixed:
     It fails, except during the first {roll_mixed_versions} s of an upgrade that the suite is
     tracking.
   repair: Finish the upgrade, one node at a time and servers first.
-  effects: [stops-node]
+  effects: [continues-rollout]
 
 H15.inventory:
   policy: [settles, caused-by-replacement]
@@ -35,7 +35,7 @@ H15.static-pod:
   policy: [settles, caused-by-restart]
   meaning: A Kubernetes component runs a different version from its node's kubelet.
   repair: Look for an image override in RKE2's configuration, or finish the upgrade.
-  effects: [stops-node]
+  effects: [continues-rollout]
   edits: in-part
 
 H15.rollout:
@@ -87,7 +87,9 @@ H16.not-ready:
   policy: [settles, keeps-grace-period, caused-by-restart]
   accepted_with: [next.nodes, after.nodes]
   meaning: A node is NotReady, or still has the taint of a node that is not ready.
-  diagnose: Check that the machine is up, and read the Node's conditions and the kubelet's log.
+  diagnose: >-
+    Check that the machine is up, and read the Node's conditions and the kubelet's log. If it is
+    gone for good, see "A machine is gone for good" in docs/troubleshooting.md.
   repair: >-
     Make sure that the machine is up, that RKE2 and the CNI's pod run on it, and that it reaches the
     servers on TCP 6443 and 9345.
@@ -98,7 +100,9 @@ H16.heartbeat:
   accepted_with: [next.nodes, after.nodes]
   meaning: A node counts as Ready, but its kubelet has stopped renewing its Lease.
   limit: It fails if the Lease is older than {lease_age} s.
-  diagnose: Check that the machine is up, and read the kubelet's log.
+  diagnose: >-
+    Check that the machine is up, and read the kubelet's log. If it is gone for good, see "A machine
+    is gone for good" in docs/troubleshooting.md.
   repair: >-
     Bring back the kubelet or its connection to the API. If the node still stays Ready, check that
     the controller manager has a leader.
@@ -161,7 +165,9 @@ H17.crash-loop:
   meaning: A container keeps exiting soon after it starts.
   limit: >-
     It fails if the container is in CrashLoopBackOff, or has restarted more than {pod_restarts}
-    times and has just crashed again.
+    times and has just crashed again. It warns about a Ready container with that many restarts
+    whose last run lasted under 10 minutes and ended under 10 minutes ago, unless a reboot, a drill,
+    a roll or a restore ended that run.
   diagnose: >-
     Read the pod's events and the log of the container's previous run, and find out what last
     changed.
@@ -203,7 +209,8 @@ H17.terminating:
   limit: It fails {transition} s after the pod's grace period has ended.
   repair: >-
     Bring back the pod's node, or the controller that owns its finalizer. Force the deletion only
-    when you know that its containers have stopped.
+    when you know that its containers have stopped. If the node is gone for good, see "A machine is
+    gone for good" in docs/troubleshooting.md.
   effects: [starts, stops]
 
 H17.restarts:
@@ -430,7 +437,9 @@ H20.replicas:
   limit: >-
     It fails at once for a faulted volume. For a degraded volume, it warns at first and fails after
     {neglected} s.
-  repair: Bring back the node or the disk of the missing replica, or make room for a new one.
+  repair: >-
+    Bring back the node or the disk of the missing replica. If it is gone for good, make room for a
+    new one.
   effects: [starts]
 
 H21.no-endpoint:

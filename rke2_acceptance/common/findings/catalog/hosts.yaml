@@ -186,14 +186,14 @@ H7.nospace:
   repair: >-
     Compact etcd, defragment one member at a time, and then disarm the alarm. Do not restart RKE2
     first. `rke2-acceptance health etcd-quota` prints the commands for your servers.
-  effects: [changes-etcd]
+  effects: [changes-etcd, changes-etcd-itself]
 
 H7.quota:
   policy: []
   meaning: The database of an etcd member is close to its quota, at which all writes stop.
   limit: It fails at {etcd_quota_percent} % of the quota.
   repair: Delete the objects that have piled up, compact etcd, and defragment one member at a time.
-  effects: [changes-etcd]
+  effects: [changes-etcd, changes-etcd-itself]
 
 H7.growth:
   policy: []
@@ -210,15 +210,16 @@ H7.fragmented:
     It warns if less than {etcd_in_use_percent} % of the file is in use. A database with at most
     {etcd_defragment_bytes} bytes of data is not reported.
   repair: Defragment one member at a time. A member does not respond while it is being defragmented.
-  effects: [changes-etcd]
+  effects: [changes-etcd, changes-etcd-itself]
 
 H7.error:
   policy: []
   meaning: An etcd member reports an error in its own status.
   repair: >-
     Read the etcd member's log. If the member has no leader, bring back the other members or let it
-    reach them on TCP 2380.
-  effects: [starts]
+    reach them on TCP 2380. If a server is gone for good, see "An etcd member is dead for good" in
+    docs/troubleshooting.md.
+  effects: [starts, starts-servers]
 
 H7.alarm:
   policy: [never-accepted]
@@ -226,7 +227,7 @@ H7.alarm:
   repair: >-
     For NOSPACE, follow the steps that `rke2-acceptance health etcd-quota` prints. For CORRUPT, find
     the member whose data differs before you restart anything or disarm the alarm.
-  effects: [changes-etcd]
+  effects: [changes-etcd, changes-etcd-itself]
 
 H8.no-leader:
   policy: []
@@ -234,7 +235,7 @@ H8.no-leader:
   repair: >-
     Unless a restore is under way, start the stopped members, and allow TCP 2380 between the
     servers. Do not remove a member or reset the cluster.
-  effects: [starts]
+  effects: [starts-servers]
 
 H8.diverged:
   policy: []
@@ -262,7 +263,7 @@ H8.alarm:
   repair: >-
     For NOSPACE, follow the steps that `rke2-acceptance health etcd-quota` prints. For CORRUPT, find
     the member whose data differs before you restart anything or disarm the alarm.
-  effects: [changes-etcd]
+  effects: [changes-etcd, changes-etcd-itself]
 
 H9.fsync:
   policy: []
@@ -331,7 +332,7 @@ H10.stopped:
   repair: >-
     Repair what the journal of rke2-server reports. Start the unit unless it was stopped for
     maintenance or a restore. Stop no other server until this member is back.
-  effects: [starts]
+  effects: [starts-rke2]
 
 H10.unresponsive:
   policy: [caused-by-restart]
@@ -345,7 +346,8 @@ H10.unreachable:
   policy: [caused-by-restart]
   meaning: The other etcd members cannot reach a server, and neither can the suite.
   repair: >-
-    Check the machine's power, console and network. Stop no other server until this one is back.
+    Check the machine's power, console and network. Stop no other server until this one is back. If
+    it is gone for good, see "An etcd member is dead for good" in docs/troubleshooting.md.
   effects: [starts]
 
 H10.quorum:
@@ -356,7 +358,7 @@ H10.quorum:
     Start the stopped members. Do not remove a member or reset the cluster. If a majority is lost
     for good, power off the lost servers and run `rke2-acceptance restore before`. Add --keep-data
     to keep a survivor's data. Restore a snapshot only if no server has intact data.
-  effects: [starts]
+  effects: [starts-servers]
 
 H10.member:
   policy: [caused-by-restart]
@@ -368,6 +370,8 @@ H10.member:
     Bring back the member's server, or let a learner catch up. Leave every database and member as it
     is, because a server that etcd does not list may have the only copy of your data. This check
     prints the steps for a removed server or a dead member once it has measured that they are safe.
+    If a member's machine is gone for good, see "An etcd member is dead for good" in
+    docs/troubleshooting.md.
   effects: [starts]
 
 H10.alarm:
@@ -376,7 +380,7 @@ H10.alarm:
   repair: >-
     For NOSPACE, follow the steps that `rke2-acceptance health etcd-quota` prints. For CORRUPT, find
     the member whose data differs before you restart anything or disarm the alarm.
-  effects: [changes-etcd]
+  effects: [changes-etcd, changes-etcd-itself]
 
 H10.even:
   policy: []
@@ -485,7 +489,7 @@ H13.stopped:
   repair: >-
     Unless the unit was stopped for maintenance or a restore, fix the last error in its journal and
     start it.
-  effects: [starts]
+  effects: [starts, starts-rke2]
 
 H13.runtime:
   policy: [caused-by-restart]

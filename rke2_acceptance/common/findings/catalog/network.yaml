@@ -134,7 +134,9 @@ network.node:
   meaning: A node was not tested, because it is not Ready.
   limit: >-
     There is no threshold: the result is UNKNOWN.
-  repair: Bring the node back. `rke2-acceptance health` shows why it is not Ready.
+  repair: >-
+    Bring the node back. `rke2-acceptance health` shows why it is not Ready. If it is gone for good,
+    see "A machine is gone for good" in docs/troubleshooting.md.
   effects: [starts]
 
 network.pod:

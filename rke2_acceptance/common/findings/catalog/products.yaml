@@ -16,7 +16,7 @@ H24.configuration:
   repair: >-
     Correct keepalived's configuration or the inventory. Reload keepalived on one server at a time,
     and on the VIP's holder last.
-  effects: [stops]
+  effects: [stops, starts]
 
 H24.stopped:
   policy: [caused-by-restart]
@@ -68,7 +68,7 @@ H25.identities:
 H25.pod-network:
   policy: [caused-by-restart]
   meaning: Cilium's own probes do not reach a node through the pod network.
-  repair: Allow the pod network's traffic, ICMP and TCP 4240 between the nodes.
+  repair: If a firewall is between the nodes, allow the pod network's traffic, ICMP and TCP 4240.
   effects: [harmless]
 
 H25.probes-disabled:
@@ -97,12 +97,24 @@ H25.node:
     CiliumNode.
   effects: [stops]
 
+H25.node-address:
+  policy: []
+  meaning: >-
+    A node's CiliumNode has another address than its Node, such as a VIP that the node once held.
+    The other nodes send the traffic for its pods to that address.
+  limit: There is no threshold, and it only warns.
+  repair: >-
+    If the Node has the right address, restart the node's Cilium pod while the node does not hold
+    the VIP, so that the agent publishes its address again.
+  effects: [stops]
+
 H25.pod-cidr:
   policy: []
   meaning: A node's pod range overlaps another node's, or is outside the cluster's pod network.
   repair: >-
-    Compare Cilium's address pool with `cluster-cidr` and the inventory. Do not edit a pool that is
-    in use: a node must be drained before it gets a new range.
+    Compare Cilium's address pool with `cluster-cidr` and the inventory. The pool is set in Cilium's
+    values, as `ipam.operator.clusterPoolIPv4PodCIDRList`. Do not edit a pool that is in use: a node
+    must be drained before it gets a new range.
   effects: [stops]
 
 H25.policies:
@@ -116,7 +128,9 @@ H25.policies:
 H25.hubble-port:
   policy: [caused-by-restart]
   meaning: Hubble's port on a node is unreachable, so the relay misses that node's flows.
-  repair: Allow TCP 4244 between the nodes, and check that Hubble is enabled in that node's agent.
+  repair: >-
+    If a firewall is between the nodes, allow TCP 4244. Check that Hubble is enabled in that node's
+    agent.
   effects: [harmless]
 
 H26.lost-events:

@@ -17,19 +17,24 @@ if TYPE_CHECKING:
 
     from rke2_acceptance.cluster.queries.query import Observer, Query
 
-_PREFIX: Final = "csi.storage.k8s.io/"
+PARAMETER_PREFIX: Final = "csi.storage.k8s.io/"
 _REQUIRED_OPERATIONS: Final = {
     "provisioner": "created",
     "controller-publish": "attached",
     "node-stage": "mounted",
+    "node-publish": "mounted",
     "controller-expand": "expanded",
+    "node-expand": "expanded",
 }
 """The operations whose Secrets must exist, with what cannot be done to a volume otherwise."""
-_OTHER_OPERATIONS: Final = ("controller-modify", "node-publish", "node-expand")
+_OTHER_OPERATIONS: Final = ("controller-modify",)
 _OBJECT_NAME: Final = re.compile(r"[a-z0-9](?:[a-z0-9.-]{0,251}[a-z0-9])?")
+_NAMESPACE_NAME: Final = re.compile(r"[a-z0-9](?:[a-z0-9-]{0,61}[a-z0-9])?")
 # The chart calls `controller-publish-secret-name` `controllerPublishSecret`.
 _CHART_SETTING: Final = re.compile(r"(?P<operation>[a-zA-Z]+)Secret")
 _CHART_NAMESPACE: Final = "kube-system"
+# Every version of the chart names a Secret for these, unless the values change it.
+_CHART_DEFAULTS: Final = ("provisionerSecret", "controllerExpandSecret", "nodeStageSecret")
 _FIX: Final = Fix(
     "correct the class in kubernetes/ceph-csi/ in a reviewed pull request; an installed class has "
     "to be created again, and its existing volumes keep the old reference"
@@ -56,7 +61,7 @@ class SecretUse(NamedTuple):
     @property
     def parameters(self) -> dict[str, str]:
         """Return the parameters with which a class would name the Secret for this operation."""
-        prefix = f"{_PREFIX}{self.operation}-secret"
+        prefix = f"{PARAMETER_PREFIX}{self.operation}-secret"
         values = {f"{prefix}-name": self.name, f"{prefix}-namespace": self.namespace}
         return {key: value for key, value in values.items() if value}
 
@@ -68,8 +73,16 @@ class SecretState(Enum):
     MISSING = auto()
     INCOMPLETE = auto()
     """The class gives only its name, or only its namespace."""
+    INVALID = auto()
     TEMPLATED = auto()
     FORBIDDEN = auto()
+
+
+_PROBLEMS: Final = {
+    SecretState.MISSING: "does not exist",
+    SecretState.INCOMPLETE: "lacks its namespace or its name",
+    SecretState.INVALID: "has an invalid namespace or name",
+}
 
 
 def list_secret_uses(parameters: Mapping[str, str]) -> list[SecretUse]:
@@ -77,8 +90,8 @@ def list_secret_uses(parameters: Mapping[str, str]) -> list[SecretUse]:
     uses = []
     for operation in (*_REQUIRED_OPERATIONS, *_OTHER_OPERATIONS):
         for prefix in (f"{operation}-secret", "secret"):
-            name = parameters.get(f"{_PREFIX}{prefix}-name")
-            namespace = parameters.get(f"{_PREFIX}{prefix}-namespace")
+            name = parameters.get(f"{PARAMETER_PREFIX}{prefix}-name")
+            namespace = parameters.get(f"{PARAMETER_PREFIX}{prefix}-namespace")
             if name is not None or namespace is not None:
                 settings = f"{prefix}-name and {prefix}-namespace"
                 uses.append(SecretUse(operation, namespace or "", name or "", settings))
@@ -87,9 +100,9 @@ def list_secret_uses(parameters: Mapping[str, str]) -> list[SecretUse]:
 
 
 def list_chart_secret_uses(section: Mapping[str, str]) -> list[SecretUse]:
-    """Return the Secrets that the chart's section `storageClass` names itself."""
+    """Return the Secrets that the chart's section `storageClass` names or defaults to."""
     uses = []
-    for key in dict.fromkeys(key.removesuffix("Namespace") for key in section):
+    for key in dict.fromkeys(key.removesuffix("Namespace") for key in (*_CHART_DEFAULTS, *section)):
         match = _CHART_SETTING.fullmatch(key)
         name = section.get(key, "csi-rbd-secret")
         if match and name:
@@ -111,11 +124,11 @@ def query_secret_states(
             states[use.secret] = SecretState.INCOMPLETE
         elif "${" in use.secret:
             states[use.secret] = SecretState.TEMPLATED
-        elif _OBJECT_NAME.fullmatch(use.name) and _OBJECT_NAME.fullmatch(use.namespace):
+        elif _OBJECT_NAME.fullmatch(use.name) and _NAMESPACE_NAME.fullmatch(use.namespace):
             path = Secret.path_of(use.name, use.namespace)
             requests[use.secret] = KubeGet(path, limit, secret=True)
         else:
-            states[use.secret] = SecretState.MISSING
+            states[use.secret] = SecretState.INVALID
     planned = KubeGet("/api/v1/namespaces/<namespace>/secrets/<name>", limit, secret=True)
     results = yield observer.or_placeholder(lambda: requests, {"": planned})
     for secret, result in results.items():
@@ -149,10 +162,12 @@ def check_secrets_exist(
             message = f"{subject} was not checked, because the kubeconfig's user may not read it"
             yield Finding(message, level=Level.WARN)
         elif state is not SecretState.EXISTS:
-            is_missing = state is SecretState.MISSING
-            problem = "does not exist" if is_missing else "lacks its namespace or its name"
+            problem = _PROBLEMS[state]
             operations = {use.operation for use in own}
             verbs = [verb for name, verb in _REQUIRED_OPERATIONS.items() if name in operations]
+            if state is not SecretState.MISSING:
+                # The provisioner resolves the references of all operations for each new volume.
+                verbs = ["created"]
             if verbs and is_required:
                 message = f"{subject} {problem}, so no volume could be {verbs[0]}"
                 yield Finding(message, details=settings, hint=_FIX)

@@ -15,14 +15,11 @@ from rke2_acceptance.cluster.queries.secrets import without_traceback
 from rke2_acceptance.common.findings.causes import Cause
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.common.messages.text import join_abbreviated, sanitize
-from rke2_acceptance.components.ceph.csi.config_files import (
-    CSI_CONFIG_PATHS,
-    CSI_DIRECTORY,
-    find_key_lines,
-)
+from rke2_acceptance.components.ceph.csi.config_files import CSI_CONFIG_PATHS, CSI_DIRECTORY
+from rke2_acceptance.components.ceph.csi.keys import find_key_offsets
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator
+    from collections.abc import Iterator, Mapping
 
     from rke2_acceptance.cluster.queries.query import Observer
     from rke2_acceptance.cluster.queries.requests import HostCommand, Result
@@ -60,17 +57,33 @@ def build_directory_request(observer: Observer, location: CheckoutLocation) -> H
 
 
 @without_traceback
-def check_other_files_have_no_key(result: Result, host: str, live_key: str) -> Findings:
-    """Return a finding for each line with the Secret's key, and a warning about any other key.
+def check_other_files_have_no_key(results: Mapping[str, Result], live_key: str) -> Findings:
+    """Return a finding for each line with the Secret's key, and one warning about all other keys.
 
-    The two files with the settings are left out, because any key in them fails.
+    `results` has the directory of each checkout, by its host. The two files with the settings are
+    left out, because any key in them fails.
     """
-    files = _split_files(result)
-    if files is None:
-        message = f"the other files in {CSI_DIRECTORY} were not searched for a key"
-        return (Finding(message, where=host, level=Level.WARN),)
-    findings = _search_files(files, live_key.strip())
-    return tuple(Finding(finding, where=host) for finding in findings)
+    forms = _list_key_forms(live_key.strip())
+    findings = []
+    other_keys: dict[str, str] = {}  # The first host on which each place was found.
+    for host, result in results.items():
+        files = _split_files(result)
+        if files is None:
+            message = f"the other files in {CSI_DIRECTORY} were not searched for a key"
+            findings.append(Finding(message, where=host, level=Level.WARN))
+        for path, number, line in _iterate_other_lines(files or {}):
+            if any(form in line for form in forms):
+                findings.append(Finding(describe_exposed_key(path, number), where=host))
+            elif find_key_offsets(line):
+                other_keys.setdefault(f"line {number} of {excerpt(path)}", host)
+    if other_keys:
+        message = (
+            f"something like a Ceph key is committed in {join_abbreviated(list(other_keys))}; it "
+            "was not recognized as the driver's key, but if Ceph accepts it, have it replaced"
+        )
+        hosts = ", ".join(dict.fromkeys(other_keys.values()))
+        findings.append(Finding(message, where=hosts, level=Level.WARN))
+    return tuple(findings)
 
 
 def _split_files(result: Result) -> dict[str, list[str]] | None:
@@ -99,23 +112,9 @@ def _list_key_forms(key: str) -> list[str]:
     return [key.removesuffix("=").removesuffix("="), *encoded]
 
 
-def _search_files(files: dict[str, list[str]], live_key: str) -> Iterator[Finding]:
-    """Yield the findings about the keys in these files."""
-    forms = _list_key_forms(live_key)
-    others = []
+def _iterate_other_lines(files: Mapping[str, list[str]]) -> Iterator[tuple[str, int, str]]:
+    """Yield the printable path, the number and the text of each line outside the settings."""
     for path, lines in files.items():
-        if path in CSI_CONFIG_PATHS:
-            continue
-        name = sanitize(path, _MAX_PATH_LENGTH)
-        live = [
-            number for number, line in enumerate(lines, 1) if any(form in line for form in forms)
-        ]
-        yield from (describe_exposed_key(name, number) for number in live)
-        numbers = sorted(set(find_key_lines("\n".join(lines))) - set(live))
-        others += [f"line {number} of {excerpt(name)}" for number in numbers]
-    if others:
-        message = (
-            f"something like a Ceph key is committed in {join_abbreviated(others)}; it was not "
-            "recognized as the driver's key, but if Ceph accepts it, have it replaced"
-        )
-        yield Finding(message, level=Level.WARN)
+        if path not in CSI_CONFIG_PATHS:
+            name = sanitize(path, _MAX_PATH_LENGTH)
+            yield from ((name, number, line) for number, line in enumerate(lines, 1))

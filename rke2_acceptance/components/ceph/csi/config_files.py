@@ -10,17 +10,17 @@ from bisect import bisect_left
 from ipaddress import ip_address
 from typing import TYPE_CHECKING, Final, NamedTuple
 
-from rke2_acceptance.cluster.inventory.document import locate_odd_character
+from rke2_acceptance.cluster.inventory.document import describe_odd_character, locate_odd_character
 from rke2_acceptance.cluster.queries.results import Unknown
 from rke2_acceptance.cluster.queries.secrets import without_traceback
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.common.messages.text import join_abbreviated
 from rke2_acceptance.components.ceph.csi.class_secrets import (
-    SecretUse,
     list_chart_secret_uses,
     list_secret_uses,
 )
-from rke2_acceptance.components.ceph.csi.keys import CEPH_KEY
+from rke2_acceptance.components.ceph.csi.class_settings import RBD_PROVISIONER, ClassSettings
+from rke2_acceptance.components.ceph.csi.keys import find_key_offsets, is_blanked
 from rke2_acceptance.components.nodes.private_files import PrivateFile
 from rke2_acceptance.components.nodes.yaml_file import (
     InvalidFileError,
@@ -51,8 +51,11 @@ _KEY_NAMES: Final = ("userKey", "adminKey")
 _KEY_SETTING = re.compile(
     r"""\b(?:user|admin)Key['"]?[ \t]*:\s*+(?:[|>][-+]?\s++)?['"]?(?P<value>[^\s'",}#:]++)(?!:)"""
 )
-# Words such as `unused` or `SET_BY_HAND`, and paths, are not a key.
-_GENERATED_VALUE = re.compile(r"(?![a-z_-]+\Z|[A-Z_-]+\Z|/[a-z]+/)[\w+/=-]{12,}")
+# Words such as `unused`, `base64-encoded` or `SET_BY_HAND`, paths and short blanks are not a key.
+_GENERATED_VALUE = re.compile(
+    r"(?!(?>[Bb]ase64|[a-z_-])++\Z|(?>BASE64|[A-Z_-])++\Z|/[a-z]+/|\w{,4}[xX]{6,}+=*\Z)"
+    r"[\w+/=-]{12,}"
+)
 # One address of Ceph's `mon_host`. Brackets group them, as in `[v2:HOST:3300,v1:HOST:6789]`.
 _MONITOR = re.compile(
     r"\[?(?:(?:v1|v2|any):)?"
@@ -114,7 +117,7 @@ class CsiConfigFile(NamedTuple):
     key_setting_lines: tuple[int, ...] = ()  # the lines in use that would need the key
     pools: tuple[str, ...] = ()
     data_pools: tuple[str, ...] = ()
-    secrets: tuple[tuple[str, tuple[SecretUse, ...]], ...] = ()  # by the name of each class
+    classes: tuple[ClassSettings, ...] = ()
     errors: tuple[str | Unknown, ...] = ()
     warnings: tuple[str, ...] = ()
 
@@ -134,7 +137,7 @@ class CsiConfigFile(NamedTuple):
 @without_traceback
 def parse_csi_config_file(path: str, text: str) -> CsiConfigFile:
     """Return the settings in values.yaml or in a manifest. A file with a key has no settings."""
-    key_lines = find_key_lines(text)
+    key_lines = _find_key_lines(text)
     is_values = path.endswith("values.yaml")
     try:
         documents = parse_yaml_documents(PrivateFile(path, text.encode(errors="surrogatepass")))
@@ -150,13 +153,14 @@ def parse_csi_config_file(path: str, text: str) -> CsiConfigFile:
     file = reader.read_values(documents) if is_values else reader.read_manifests(documents)
     if file.errors and isinstance(first := file.errors[0], str):
         # A no-break space often leaves valid YAML, in which a setting only seems to be right.
-        return file._replace(errors=(first + locate_odd_character(text), *file.errors[1:]))
+        odd_character = locate_odd_character(text) or reader.odd_character
+        return file._replace(errors=(first + odd_character, *file.errors[1:]))
     return file
 
 
-def find_key_lines(text: str) -> tuple[int, ...]:
+def _find_key_lines(text: str) -> tuple[int, ...]:
     """Return the numbers of the lines that have a key, or a generated value in a key's setting."""
-    offsets = [match.start() for match in CEPH_KEY.finditer(text)]
+    offsets = find_key_offsets(text)
     offsets += [
         match.start("value") for match in _KEY_SETTING.finditer(text) if _may_be_key(match["value"])
     ]
@@ -166,7 +170,8 @@ def find_key_lines(text: str) -> tuple[int, ...]:
 
 def _may_be_key(value: str) -> bool:
     """Return whether the value of a setting for a key looks generated."""
-    return bool(_GENERATED_VALUE.fullmatch(value)) and not _PLACEHOLDER.search(value)
+    is_generated = _GENERATED_VALUE.fullmatch(value) is not None
+    return is_generated and not (_PLACEHOLDER.search(value) or is_blanked(value))
 
 
 def _find_parsed_keys(documents: Sequence[YamlMapping]) -> tuple[int, ...]:
@@ -174,7 +179,7 @@ def _find_parsed_keys(documents: Sequence[YamlMapping]) -> tuple[int, ...]:
     lines = {
         value.line
         for name, value in _walk_scalars(documents, lambda mapping: mapping.entries)
-        if CEPH_KEY.search(value) or (name in _KEY_NAMES and _may_be_key(value))
+        if find_key_offsets(value) or (name in _KEY_NAMES and _may_be_key(value))
     }
     return tuple(sorted(lines))
 
@@ -224,6 +229,36 @@ def _is_section_used(name: str, section: YamlValue | None) -> bool:
     return _is_true(fields["create"]) if "create" in fields else name not in _OPTIONAL_SECTIONS
 
 
+def _parse_chart_class(values: Mapping[str, YamlValue]) -> ClassSettings:
+    """Return the class that the chart creates from these values and from its own defaults."""
+    section = _get_strings(values["storageClass"])
+    expansion = _get_fields(values["storageClass"]).get("allowVolumeExpansion", "true")
+    driver = values.get("driverName")
+    return ClassSettings(
+        name=section.get("name", "csi-rbd-sc"),
+        provisioner=str(driver) if _is_string(driver) else RBD_PROVISIONER,
+        allows_expansion=expansion == "true",
+        reclaim_policy=section.get("reclaimPolicy") or "Delete",
+        pool=section.get("pool", "replicapool"),
+        secrets=tuple(list_chart_secret_uses(section)),
+    )
+
+
+def _parse_manifest_class(name: str, manifest: YamlValue) -> ClassSettings:
+    """Return the class that kubectl creates from this manifest."""
+    fields = _get_fields(manifest)
+    strings = _get_strings(manifest)
+    parameters = _get_strings(fields.get("parameters"))
+    return ClassSettings(
+        name=name,
+        provisioner=strings.get("provisioner", ""),
+        allows_expansion=fields.get("allowVolumeExpansion") == "true",
+        reclaim_policy=strings.get("reclaimPolicy") or "Delete",
+        pool=parameters.get("pool", ""),
+        secrets=tuple(list_secret_uses(parameters)),
+    )
+
+
 def _parse_monitor(cluster_id: str, text: str) -> Monitor | None:
     """Return the monitor at this address or name, or None if the text is neither."""
     match = _MONITOR.fullmatch(text)
@@ -253,9 +288,10 @@ class _SettingsReader:
         self._cluster_ids: list[str] = []
         self._class_cluster_ids: list[str] = []
         self._monitors: list[Monitor] = []
+        self.odd_character = ""  # describes the first one in a setting, even between quotes
         self._pools: list[str] = []
         self._data_pools: list[str] = []
-        self._secrets: list[tuple[str, tuple[SecretUse, ...]]] = []
+        self._classes: list[ClassSettings] = []
 
     def read_values(self, documents: Sequence[YamlMapping]) -> CsiConfigFile:
         """Return the settings in the chart's values."""
@@ -273,8 +309,7 @@ class _SettingsReader:
         used = {name: value for name, value in values.items() if _is_section_used(name, value)}
         if "storageClass" in used:
             self._read_parameters(used["storageClass"], "`storageClass`")
-            section = _get_strings(used["storageClass"])
-            self._secrets.append((section.get("name", ""), tuple(list_chart_secret_uses(section))))
+            self._classes.append(_parse_chart_class(values))
         secret = _get_fields(used.get("secret"))
         if isinstance(create := secret.get("create"), YamlScalar) and not secret.get("userKey"):
             self._key_setting_lines.add(create.line)
@@ -312,7 +347,7 @@ class _SettingsReader:
             text = self._read_string(value, "monitor", entry, "`csiConfig`")
             if not text or _PLACEHOLDER.search(text):
                 continue
-            words = re.findall(r"[^\s,;]+", text)
+            words = re.findall(r"[^\s,;]+", text, re.ASCII)
             parsed = [_parse_monitor(cluster_id, word) for word in words]
             hosts = [monitor.host for monitor in parsed if monitor]
             if isinstance(value, YamlScalar):
@@ -333,10 +368,9 @@ class _SettingsReader:
         elif fields["kind"] == "StorageClass":
             self._check_class_schema(fields)
             provisioner = fields.get("provisioner")
-            if isinstance(provisioner, str) and provisioner.endswith("rbd.csi.ceph.com"):
+            if isinstance(provisioner, str) and provisioner.endswith(RBD_PROVISIONER):
                 self._read_parameters(fields.get("parameters"), "`parameters`")
-                uses = list_secret_uses(_get_strings(fields.get("parameters")))
-                self._secrets.append((str(name), tuple(uses)))
+                self._classes.append(_parse_manifest_class(str(name), manifest))
 
     def _check_class_schema(self, fields: Mapping[str, YamlValue]) -> None:
         """Add an error for each common mistake for which the API server refuses a StorageClass."""
@@ -381,6 +415,11 @@ class _SettingsReader:
         elif isinstance(value, YamlScalar) and value.is_string:
             if match := _PLACEHOLDER.search(value):
                 self._placeholders.add((value.line, match[0]))
+            odd_character = describe_odd_character(value, f" in line {value.line}")
+            self.odd_character = self.odd_character or odd_character
+            # A monitor's syntax is checked as a whole.
+            if odd_character and name != "monitor":
+                self._add_error(value, f"has an invalid {name}")
             return str(value)
         else:
             self._add_error(value, f"has a {name} that must be a string in quotes")
@@ -418,7 +457,7 @@ class _SettingsReader:
             key_setting_lines=tuple(sorted(self._key_setting_lines)),
             pools=tuple(filter(None, self._pools)),
             data_pools=tuple(filter(None, self._data_pools)),
-            secrets=tuple(self._secrets),
+            classes=tuple(self._classes),
             errors=tuple(dict.fromkeys(self._errors)),
             warnings=tuple(self._warnings),
         )

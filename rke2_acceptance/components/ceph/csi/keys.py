@@ -17,11 +17,23 @@ _ENCODED_KEY = (
 # A key that has lost its end is recognized by the type and the length in its header.
 _TRUNCATED_KEY = r"A[Qg][A-D][A-Za-z0-9+/]{10}[BRhxCSiy]AA[A-Za-z0-9+/]{16}"
 CEPH_KEY: Final = re.compile(rf"(?<![A-Za-z0-9+/])(?:{_PLAIN_KEY}|{_ENCODED_KEY}|{_TRUNCATED_KEY})")
+# A blank repeats one character, which in base64 becomes a repeated group of four.
+_BLANK = re.compile(r"(.)\1{11}|(.{4})\2{3}|(?i:redacted)")
 
 # Ceph accepts both alphabets, skips newlines between groups, and ignores what follows the padding.
 _BASE64 = re.compile(r"(?>[\w+/-]{4}|\n)*+(?:[\w+/-]{2}==|[\w+/-]{3}=|\Z)", re.ASCII)
 _HEADER = struct.Struct("<H8xH")  # the type, the time of creation, and the secret's length
 _MIN_SECRET_BYTES = 16
+
+
+def is_blanked(value: str) -> bool:
+    """Return whether so much of a key was overwritten that it is no key, as in `AQxxxx…==`."""
+    return _BLANK.search(value) is not None
+
+
+def find_key_offsets(text: str) -> list[int]:
+    """Return the offset of everything that has the shape of a key, and is not blanked."""
+    return [match.start() for match in CEPH_KEY.finditer(text) if not is_blanked(match[0])]
 
 
 def decode_key_type(key: str) -> int | None:

@@ -65,6 +65,10 @@ _HARMLESS_ERRORS: Final = {
 _TIMEOUT: Final = re.compile(
     r"timed out|deadline ?exceeded|ret=-110\b|(?<![\w-])timeout(?![\w=-])", re.IGNORECASE
 )
+# These are the words of Go's runtime, of the driver's recovery, and of the sidecars' libraries.
+_PANIC: Final = re.compile(
+    r"(?<![\w-])panic(?: occurred)?: |desc = panic\b|Observed a panic|^fatal error: "
+)
 _MAX_WARNINGS: Final = 5
 _MAX_NAME_LENGTH: Final = 80
 _RESTARTED_DRIVER = tuple(
@@ -79,7 +83,9 @@ _DESCRIBE_PODS_HINT: Final = Diagnose(
 def check_csi_errors_resolved(
     logs: Sequence[PodLog], volume_names: Iterable[str], deleted_volume: str = ""
 ) -> Findings:
-    """Return a finding for each unresolved error about the volume, and warnings about timeouts.
+    """Return a finding for each unresolved error about the volume, and warnings about the rest.
+
+    A timeout or a panic is a warning, whichever volume it is about.
 
     Only a later success in the same container resolves an error. If the log shows which call
     failed, the response to a different call does not count. An unresolved error is only a warning
@@ -107,6 +113,7 @@ def check_csi_errors_resolved(
     failures: list[Finding] = []
     survived: list[LogEntry] = []
     timeouts: list[LogEntry] = []
+    unquoted: list[LogEntry] = []  # the entries of the containers with no quoted panic yet
     for log in logs:
         relevant = [entry for entry in log.entries if not _name_harmless(entry, deleted_volume)]
         without_success = set(_find_unresolved_errors(relevant, volume_pattern))
@@ -121,9 +128,16 @@ def check_csi_errors_resolved(
             # One quoted timeout is enough for a container.
             if not any(map(_is_timeout, unresolved)):
                 timeouts += filter(_is_timeout, own)
+            if not any(map(_is_panic, unresolved)):
+                unquoted += own
     if failures and not any(_is_success(entry, volume_pattern) for entry in entries):
         raise InconclusiveError(format_findings(failures, "the logs show no success at all"))
-    return (*failures, *_describe_survived_errors(survived), *_describe_timeouts(timeouts))
+    return (
+        *failures,
+        *_describe_panics(unquoted),
+        *_describe_survived_errors(survived),
+        *_describe_timeouts(timeouts),
+    )
 
 
 def summarize_csi_logs(
@@ -199,6 +213,13 @@ def _is_timeout(entry: LogEntry) -> bool:
     return _is_error(entry) and bool(_TIMEOUT.search(entry.line.text))
 
 
+def _is_panic(entry: LogEntry) -> bool:
+    """Return whether the entry reports a panic. Go's runtime prints one without a level."""
+    return (entry.line.is_error or entry.line.level is None) and bool(
+        _PANIC.search(entry.line.text)
+    )
+
+
 def _name_harmless(entry: LogEntry, deleted_volume: str) -> str:
     """Return the name of a healthy driver's error, or an empty string for any other entry.
 
@@ -257,6 +278,19 @@ def _describe_timeouts(entries: Sequence[LogEntry]) -> Iterator[Finding]:
         message = (
             f"{sanitize(name, _MAX_NAME_LENGTH)} logged {format_count(len(own), 'timeout')} during "
             f"or shortly before the test, last at {latest.at:%H:%M:%S}: {_quote(latest)}"
+        )
+        yield Finding(message, level=Level.WARN)
+
+
+def _describe_panics(entries: Iterable[LogEntry]) -> Iterator[Finding]:
+    """Yield a warning for each container that has logged a panic, which quotes the first one."""
+    first_by_container: dict[str, LogEntry] = {}
+    for entry in filter(_is_panic, entries):
+        first_by_container.setdefault(entry.container, entry)
+    for name, entry in sorted(first_by_container.items()):
+        message = (
+            f"{sanitize(name, _MAX_NAME_LENGTH)} logged a panic during or shortly before the test, "
+            f"at {entry.at:%H:%M:%S}: {excerpt(entry.line.text)}"
         )
         yield Finding(message, level=Level.WARN)
 

@@ -20,6 +20,8 @@ from rke2_acceptance.cluster.queries.findings import (
     Hint,
     Level,
     combine_findings,
+    format_findings,
+    split_into_findings,
 )
 from rke2_acceptance.cluster.queries.kube import objects
 from rke2_acceptance.cluster.queries.kube.events import Events
@@ -27,12 +29,12 @@ from rke2_acceptance.cluster.queries.kube.pod_exec import ExecOutput, ExecTarget
 from rke2_acceptance.cluster.queries.kube.pod_logs import PodLogs
 from rke2_acceptance.cluster.queries.kube.pods import PodList
 from rke2_acceptance.cluster.queries.ownership import format_run_scoped_name
+from rke2_acceptance.cluster.queries.polling import remember_last_poll
 from rke2_acceptance.cluster.queries.query import Observer, Query, query
 from rke2_acceptance.cluster.queries.requests import KUBERNETES, KubeGet, format_kube_request
 from rke2_acceptance.cluster.queries.results import excerpt
 from rke2_acceptance.cluster.queries.subjects import Kind, Subject
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
-from rke2_acceptance.common.messages.text import format_times
 from rke2_acceptance.components.ceph.csi.logs import (
     count_new_restarts,
     require_no_lost_logs,
@@ -63,6 +65,7 @@ from rke2_acceptance.components.ceph.csi.volumes import (
     require_provisioned_volume,
 )
 from rke2_acceptance.components.ceph.inventory_keys import require_ceph
+from rke2_acceptance.components.pods.restart_loops import RestartLoops
 from rke2_acceptance.components.pods.system_components import Components
 from rke2_acceptance.drills.sandbox import manifests
 from rke2_acceptance.drills.sandbox.manifests import build_delete_request, parse_uid
@@ -74,6 +77,7 @@ if TYPE_CHECKING:
     from rke2_acceptance.cluster.queries.kube.pod_logs import PodLog
     from rke2_acceptance.cluster.queries.kube.storage import Claim
     from rke2_acceptance.common.findings.attestations import AttestationRequest
+    from rke2_acceptance.components.pods.restart_loops import WasDisrupted
     from rke2_acceptance.drills.sandbox.sandbox import Sandbox
 
 _NODE_PLUGIN_HINT: Final = Diagnose(
@@ -205,11 +209,19 @@ class ProvisionedVolume(NamedTuple):
     driver_pods: PodList
 
 
+def _describe_claim(claim: Claim | None) -> Findings:
+    """Return the finding about a claim that is still awaited."""
+    return (Finding(f"the claim is {claim.phase}", expected="must be Bound"),) if claim else ()
+
+
 class VolumeLifecycle:
     """The steps that take one test volume from its claim to its deletion."""
 
-    def __init__(self, sandbox: Sandbox) -> None:
+    def __init__(
+        self, sandbox: Sandbox, was_disrupted: WasDisrupted = lambda _node, _moment: False
+    ) -> None:
         self._sandbox = sandbox
+        self._was_disrupted = was_disrupted
         self._name = format_run_scoped_name("ceph-rbd-test", sandbox.run)
         self._provisioned: ProvisionedVolume | None = None
         self._writer: ExecTarget | None = None
@@ -243,7 +255,9 @@ class VolumeLifecycle:
         (self._writer,) = sandbox.create_pods(self._build_pod_spec("ceph-rbd-test"))
         volumes = Volumes(cluster, sandbox.client)
         claim = sandbox.poll_last_result(
-            lambda: volumes.claim.refresh(sandbox.namespace, self._name),
+            remember_last_poll(
+                lambda: volumes.claim.refresh(sandbox.namespace, self._name), _describe_claim
+            ),
             lambda current: current is not None and current.phase == "Bound",
             within=cluster.limits.pvc_bound,
             description=f"claim {self._name} is Bound",
@@ -297,25 +311,24 @@ class VolumeLifecycle:
             return self._finish_deletion((), [str(error)])
         self._delete_pod_and_claim()
 
+        def check(contents: PoolContents) -> Findings:
+            return check_image_deleted(contents, provisioned.volume)
+
         def list_pool() -> PoolContents:
             contents = rbd.pool_contents.refresh(pool)
             # The pool and the trash are listed concurrently, so an image that is being moved can be
             # missing from both lists. A second listing finds it in the trash.
-            return (
-                contents
-                if check_image_deleted(contents, provisioned.volume)
-                else rbd.pool_contents.refresh(pool)
-            )
+            return contents if check(contents) else rbd.pool_contents.refresh(pool)
 
         final_contents = sandbox.poll_last_result(
-            list_pool,
-            lambda contents: not check_image_deleted(contents, provisioned.volume),
+            remember_last_poll(list_pool, check),
+            lambda contents: not check(contents),
             within=sandbox.cluster.limits.trial_removal,
             description=(
                 f"image {sandbox.value_or_placeholder(provisioned.volume.image, 'image')} is gone"
             ),
         )
-        return self._finish_deletion(check_image_deleted(final_contents, provisioned.volume), [])
+        return self._finish_deletion(check(final_contents), [])
 
     @property
     def has_rbd_host(self) -> bool:
@@ -353,12 +366,11 @@ class VolumeLifecycle:
         findings = tuple(add_leftover_volumes(finding, remaining) for finding in findings)
         return combine_findings(findings, inconclusive)
 
-    def list_earlier_restarts(self) -> Findings:
-        """Return a warning if containers of the driver had restarted before the claim was made."""
-        pods = self._require_volume().driver_pods.pods
-        restarts = sum(count for pod in pods for _, count in pod.restart_counts)
-        remark = f"the driver's containers had restarted {format_times(restarts)} before the test"
-        return (Finding(remark, level=Level.WARN),) if restarts else ()
+    def list_restart_loops(self) -> Findings:
+        """Return a warning for each workload of the driver that is in a restart loop."""
+        observer = Observer(self._sandbox.cluster, self._sandbox.client)
+        loops = RestartLoops(observer, self._was_disrupted)
+        return loops.list_warnings(self._final_driver_pods.pods)
 
     def list_restarts_during_test(self) -> Findings:
         """Return a warning for each container that restarted between the claim and its logs."""
@@ -443,9 +455,14 @@ class VolumeLifecycle:
         try:
             sandbox.wait_until_ready(pod, within=limit)
         except InconclusiveError as error:
-            state = sandbox.wait_until_scheduled(pod, within=0.0)[pod.pod]
-            is_with_kubelet = state is not None and bool(state.node) and state.phase == "Pending"
-            events = self._wait_for_mount_report(pod, limit if is_with_kubelet else 0.0)
+            try:
+                state = sandbox.wait_until_scheduled(pod, within=0.0)[pod.pod]
+                is_with_kubelet = bool(state and state.node and state.phase == "Pending")
+                events = self._wait_for_mount_report(pod, limit if is_with_kubelet else 0.0)
+            except InconclusiveError as later_error:
+                # A lost connection must not hide what was seen of the pod.
+                reasons = dict.fromkeys(split_into_findings(later_error, error))
+                raise InconclusiveError(format_findings(reasons)) from None
             if findings := _check_no_mount_failure(pod, events):
                 return findings
             # The pod's last warning is then an old one about its claim or its volume.

@@ -61,6 +61,14 @@ class Listener(NamedTuple):
     service: str
 
 
+def parse_listeners(text: str) -> list[Listener]:
+    """Return the listeners in the output of `ss -ltnp`, which does not show their units."""
+    return [
+        Listener(address, int(port), process, pid, "")
+        for address, port, process, pid in _LISTENER.findall(text)
+    ]
+
+
 def parse_addresses(text: str) -> Addresses:
     """Return the device of each address in `ip -j addr`, except loopback and link-local ones."""
     devices = {}
@@ -144,8 +152,8 @@ class HostFacts:
         cgroups = self.get_text("listener-units")
         services = dict(re.findall(r"(?m)^/proc/(\d+)/cgroup:.*/([^/\n]+\.service)$", cgroups))
         return [
-            Listener(address, int(port), process, pid, services.get(pid, ""))
-            for address, port, process, pid in _LISTENER.findall(self.get_text("listeners"))
+            listener._replace(service=services.get(listener.pid, ""))
+            for listener in parse_listeners(self.get_text("listeners"))
         ]
 
     @property

@@ -5,6 +5,7 @@ from datetime import timedelta
 
 from rke2_acceptance.lab.api.objects import KubeObject, ObjectStore, format_timestamp
 from rke2_acceptance.lab.components.argocd import gitops, login
+from rke2_acceptance.lab.components.argocd.app_commands import run_app_command
 from rke2_acceptance.lab.components.argocd.state import get_argocd_namespace
 from rke2_acceptance.lab.components.ceph.storage import create_pending_secret
 from rke2_acceptance.lab.components.secrets.kube_secret import decode_secret_value
@@ -37,13 +38,20 @@ _REPO_SERVER_LABELS = {"app.kubernetes.io/name": "argocd-repo-server"}
 
 
 async def argocd(call: Invocation) -> int:
-    """Simulate `argocd version`, `argocd login`, `argocd repo list` and `argocd proj windows`.
+    """Simulate the subcommands `version`, `login`, `repo list`, `proj windows` and `app`.
 
     The supported forms are `version [--short|--client]`, `repo list [--refresh hard] [-o json]`,
-    `proj windows list PROJECT` and `login [--username NAME]`, which asks for no password.
+    `proj windows list PROJECT`, `app get NAME [--refresh]`, `app manifests NAME`, and
+    `login [--username NAME]`, which asks for no password.
     """
     flags = "--short --client --port-forward --insecure"
-    value_options = "--port-forward-namespace -o|--output --refresh --username"
+    value_options = "--port-forward-namespace -o|--output --username"
+    is_about_app = list(call.arguments[:2]) in (["app", "get"], ["app", "manifests"])
+    if is_about_app:
+        flags += " --refresh --show-operation"
+        value_options += " --source --revision --revisions --source-positions"
+    else:
+        value_options += " --refresh"
     options = call.parse_options(flags, value_options, "unknown flag: {flag}", _FATAL_EXIT_CODE)
     subcommand, state = " ".join(options.positional), call.world.gitops
     lists_windows = subcommand.startswith("proj windows list ")
@@ -53,7 +61,9 @@ async def argocd(call: Invocation) -> int:
         call.print_lines(f"argocd: {state.client_version}+{_BUILD_COMMIT}")
         if "--client" in options:
             return 0
-    elif subcommand not in {"login", "repo list"} and not lists_windows:
+    elif is_about_app and len(options.positional) != 3:
+        raise UsageError("Usage: argocd app COMMAND APPNAME [flags]", 1)
+    elif subcommand not in {"login", "repo list"} and not (lists_windows or is_about_app):
         raise UsageError(f'Error: unknown command "{subcommand}" for "argocd"', _FATAL_EXIT_CODE)
     store = await _connect_to_server(call, options)
     if isinstance(store, str):
@@ -63,22 +73,34 @@ async def argocd(call: Invocation) -> int:
         user = options.get("--username") or "admin"
         call.print_lines(f"'{user}:login' logged in successfully", "Context 'port-forward' updated")
         return 0
-    if subcommand == "repo list":
-        # The CLI's port-forward often logs this when it closes, also if the call succeeds.
-        _log_json(
-            call,
-            error=_BROKEN_PIPE_ERROR,
-            level="error",
-            logger="UnhandledError",
-            msg="Unhandled Error",
-        )
-        if not state.logged_in:
-            login.record_refusal(state)
-            return _log_fatal(call, _SESSION_EXPIRED_ERROR, rc=_FATAL_EXIT_CODE)
-    else:
-        server_version = f"argocd-server: {state.server_version}+{_BUILD_COMMIT}"
-        call.print_lines(_NO_SYNC_WINDOWS if lists_windows else server_version)
-        return 0
+    if subcommand == "repo list" or is_about_app:
+        return _run_logged_in(call, options, store)
+    server_version = f"argocd-server: {state.server_version}+{_BUILD_COMMIT}"
+    call.print_lines(_NO_SYNC_WINDOWS if lists_windows else server_version)
+    return 0
+
+
+def _run_logged_in(call: Invocation, options: ParsedOptions, store: ObjectStore) -> int:
+    """Run `repo list` or a subcommand of `app`, which need a login."""
+    # The CLI's port-forward often logs this when it closes, also if the call succeeds.
+    _log_json(
+        call,
+        error=_BROKEN_PIPE_ERROR,
+        level="error",
+        logger="UnhandledError",
+        msg="Unhandled Error",
+    )
+    if not call.world.gitops.logged_in:
+        login.record_refusal(call.world.gitops)
+        return _log_fatal(call, _SESSION_EXPIRED_ERROR, rc=_FATAL_EXIT_CODE)
+    if options.positional[0] == "repo":
+        return _list_repositories(call, options, store)
+    error = run_app_command(call, options)
+    return _log_fatal(call, error, rc=_FATAL_EXIT_CODE) if error else 0
+
+
+def _list_repositories(call: Invocation, options: ParsedOptions, store: ObjectStore) -> int:
+    """Print the result of `argocd repo list`."""
     if "--refresh" in options:
         # Only the gate tests the connection. A check of the login must not create the Secret early.
         namespace = get_argocd_namespace(call.world.layout)

@@ -3,7 +3,7 @@
 from datetime import timedelta
 
 from rke2_acceptance.lab.api.objects import format_timestamp
-from rke2_acceptance.lab.components.argocd import gitops
+from rke2_acceptance.lab.components.argocd import git, gitops
 from rke2_acceptance.lab.components.argocd.manifest import ARGOCD_MANIFEST_PATH
 from rke2_acceptance.lab.components.argocd.state import ARGOCD_VERSION
 from rke2_acceptance.lab.components.preconditions.bastion import get_checkout_dir
@@ -13,6 +13,11 @@ from rke2_acceptance.lab.model.world import World
 
 _MANIFEST_VARIANTS = ("absent", "changed", "longer")
 _DRIFT_MODES = ("ignored", "not-healed", "not-told")
+_HOOK_ANNOTATIONS = {
+    "argocd": {git.HOOK: "PreSync"},
+    "helm": {git.HELM_HOOK: "pre-install,pre-upgrade"},
+    "helm-test": {git.HELM_HOOK: "test"},
+}
 
 
 @fault(
@@ -85,10 +90,30 @@ def add_child_application(world: World, name: str = "web") -> None:
         gitops.add_child_application(world, name)
 
 
-@fault("gitops-new-commit", "Git has a new commit, so that the next self-heal is a full sync")
+@fault("gitops-workload", "Git manages a Deployment and its Service beside the ConfigMap")
+def add_managed_workload(world: World, name: str = "web") -> None:
+    """Add the workload to the Application of `gitops-manages` or `gitops-child-application`."""
+    if world.phase.has_reached(Phase.G):
+        gitops.add_workload(world, name)
+
+
+@fault("gitops-new-commit", "Git has a new commit that changes no object")
 def inject_gitops_new_commit(world: World) -> None:
-    """Make the next self-heal a full sync, which has no `operation.sync.resources`."""
-    gitops.push_unrelated_commit(world)
+    """Push a commit, with which every Application has since been compared."""
+    gitops.push_commit(world, is_polled=True)
+
+
+@fault("gitops-hook", f"a new commit adds a hook of the kind {', '.join(_HOOK_ANNOTATIONS)}")
+def inject_gitops_hook(
+    world: World, kind: str = "argocd", name: str = "db-migrate", *, polled: bool = True
+) -> None:
+    """Add a hook beside the managed ConfigMap. No Application shows it until it has run.
+
+    Unless `polled` is set, Argo CD finds the commit only with a refresh or the next drift.
+    """
+    if kind not in _HOOK_ANNOTATIONS:
+        raise FaultError(f"`kind` is one of {', '.join(_HOOK_ANNOTATIONS)}, not `{kind}`")
+    gitops.push_hook(world, name, _HOOK_ANNOTATIONS[kind], is_polled=polled)
 
 
 @fault("gitops-drift", f"drift is {', '.join(_DRIFT_MODES)}")

@@ -1,4 +1,4 @@
-"""A simulation of Argo CD: its Applications, its repository Secret and self-heal."""
+"""A simulation of Argo CD: its Applications, their objects and its repository Secret."""
 
 from __future__ import annotations
 
@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Final
 
 from rke2_acceptance.cluster.inventory.parts import Part
 from rke2_acceptance.lab.api.objects import (
+    UNMANAGED_ANNOTATION,
     KubeObject,
     apply_merge_patch,
     build_object,
@@ -15,13 +16,13 @@ from rke2_acceptance.lab.api.objects import (
     format_timestamp,
     get_object_key,
 )
-from rke2_acceptance.lab.cluster.work_queue import schedule_action
+from rke2_acceptance.lab.components.argocd import git
 from rke2_acceptance.lab.components.argocd.manifest import (
     ARGOCD_MANIFEST_PATH,
     build_argocd_manifest,
     get_manifest_sha256,
 )
-from rke2_acceptance.lab.components.argocd.state import NAMESPACE, get_argocd_namespace
+from rke2_acceptance.lab.components.argocd.state import NAMESPACE, Hook, get_argocd_namespace
 from rke2_acceptance.lab.components.preconditions.bastion import get_checkout_dir
 from rke2_acceptance.lab.components.preconditions.checkouts import build_infrastructure_history
 from rke2_acceptance.lab.components.secrets.kube_secret import build_secret, encode_base64
@@ -64,18 +65,11 @@ _CONFIGMAP_RESOURCE: Final = {
     "namespace": TARGET_NAMESPACE,
     "version": "v1",
 }
-_SYNC_RESULT_DEFAULTS: Final = {
+_NAMESPACE_SYNC_RESULT: Final = {
     "group": "",
     "hookPhase": "Running",
     "status": "Synced",
     "version": "v1",
-}
-_CONFIGMAP_SYNC_RESULT: Final = (
-    _SYNC_RESULT_DEFAULTS
-    | _CONFIGMAP_RESOURCE
-    | {"message": "configmap/settings configured", "syncPhase": "Sync"}
-)
-_NAMESPACE_SYNC_RESULT: Final = _SYNC_RESULT_DEFAULTS | {
     "kind": "Namespace",
     "message": f"namespace/{TARGET_NAMESPACE} created",
     "name": TARGET_NAMESPACE,
@@ -155,7 +149,7 @@ def _build_child_application(world: World, name: str) -> KubeObject:
     return child
 
 
-def _complete_sketched_applications(world: World) -> None:
+def complete_sketched_applications(world: World) -> None:
     """Give a source and a first sync to each Synced Application that a scenario has left without.
 
     Argo CD cannot report an Application as Synced unless it has a source.
@@ -167,20 +161,27 @@ def _complete_sketched_applications(world: World) -> None:
             world.objects.put(apply_merge_patch(defaults, item))
 
 
-def push_unrelated_commit(world: World) -> None:
-    """Move the branch without changing a manifest, so that no Application is synced again."""
-    revision = world.seed.derive_hex("unrelated commit", digits=40)
-    world.gitops.has_new_commit = True
-    world.gitops.newer_revision = revision
-    for item in world.objects.select("Application", get_argocd_namespace(world.layout)):
-        _patch_application(
-            world, get_object_key(item), {"status": {"sync": {"revision": revision}}}
-        )
+def push_commit(world: World, *, is_polled: bool) -> str:
+    """Move the branch without changing an object, so that no Application is synced again."""
+    revision = git.push_commit(world)
+    if is_polled:
+        for item in world.objects.select("Application", get_argocd_namespace(world.layout)):
+            git.poll(world, item)
+    return revision
+
+
+def push_hook(world: World, name: str, annotations: dict[str, str], *, is_polled: bool) -> None:
+    """Push a commit that adds a Job with these annotations beside the tracked ConfigMap."""
+    row = {"group": "batch", "kind": "Job", "namespace": TARGET_NAMESPACE, "name": name}
+    _, _, owner = _get_owner_key(world)
+    revision = push_commit(world, is_polled=is_polled)
+    world.gitops.hooks.append(Hook(owner, git.build_manifest(row, annotations), revision))
 
 
 def _get_head_revision(world: World) -> str:
     """Return the commit that the Applications' branch points to."""
-    return world.gitops.newer_revision or build_infrastructure_history(world.layout).commits[-1]
+    first_sync = build_infrastructure_history(world.layout).commits[-1]
+    return [first_sync, *world.gitops.pushed_revisions][-1]
 
 
 def add_tracked_configmap(world: World) -> None:
@@ -198,101 +199,43 @@ def add_tracked_configmap(world: World) -> None:
         "labels": {"app.kubernetes.io/part-of": "platform"},
     }
     item["data"] = {"region": "gra", "tier": "platform"}
-    world.gitops.tracked_configmap = copy_json(item)
+    git.commit_object(world, item)
     world.objects.put(item)
-    _patch_owner(world, {"status": {"resources": [_CONFIGMAP_RESOURCE | {"status": "Synced"}]}})
+    status = {"resources": [_CONFIGMAP_RESOURCE | {"status": "Synced"}]}
+    patch_application(world, _get_owner_key(world), {"status": status})
 
 
-def _set_sync_status(world: World, status: str) -> None:
-    """Set the sync status of the tracked ConfigMap and of the Application that manages it."""
-    application = world.objects.peek(*_get_owner_key(world)) or {}
-    rows = [
-        row | {"status": status} if _CONFIGMAP_RESOURCE.items() <= row.items() else row
-        for row in application.get("status", {}).get("resources", [])
-    ]
-    _patch_owner(world, {"status": {"resources": rows, "sync": {"status": status}}})
-
-
-def start_drift_detection(world: World) -> None:
-    """Start watching the tracked ConfigMap for differences from Git."""
-    _complete_sketched_applications(world)
-    world.objects.watch(partial(_on_object_changed, world))
-    # A scenario may have changed the ConfigMap's data before the controller began to watch it.
-    # Fields that Git does not set, such as `immutable`, are no drift to Argo CD.
-    state, live = world.gitops, world.objects.peek(*_CONFIGMAP_KEY)
-    tracked = state.tracked_configmap if state.reconciles and state.detects_drift else None
-    if tracked and live and live.get("data") != tracked["data"]:
-        _reconcile(world)
-
-
-def _on_object_changed(world: World, before: KubeObject | None, after: KubeObject | None) -> None:
-    """Schedule a reconciliation if the change made the tracked ConfigMap drift."""
-    item, state = after or before, world.gitops
-    watches = state.tracked_configmap and state.reconciles and state.detects_drift
-    if watches and item and get_object_key(item) == _CONFIGMAP_KEY and _has_drifted(world):
-        schedule_action(world, world.delays.argocd_drift_detection, _reconcile)
-
-
-def _has_drifted(world: World) -> bool:
-    """Return whether the tracked ConfigMap is missing or differs from Git."""
-    live = world.objects.peek(*_CONFIGMAP_KEY)
-    return live is None or live != _build_desired_configmap(world, live)
-
-
-def _build_desired_configmap(world: World, live: KubeObject) -> KubeObject:
-    """Return the ConfigMap with Git's content and labels and the other metadata of `live`."""
-    desired: KubeObject = copy_json(world.gitops.tracked_configmap)
-    return desired | {"metadata": live["metadata"] | {"labels": desired["metadata"]["labels"]}}
-
-
-def _reconcile(world: World) -> None:
-    """Mark the Application OutOfSync if it has drifted, and schedule a self-heal if enabled."""
-    if not _has_drifted(world):
-        return
-    _set_sync_status(world, "OutOfSync")
-    if world.gitops.self_heals:
-        if world.gitops.records_sync:
-            _start_sync(world)
-        schedule_action(world, world.delays.argocd_self_heal, _self_heal)
-
-
-def _start_sync(world: World) -> None:
-    """Record a running sync. Argo CD keeps `operation` on the Application until it ends."""
-    running = {"phase": "Running", "finishedAt": None, "message": None, "syncResult": None}
-    state = _build_operation_state(world, is_self_heal=True) | running
-    _patch_owner(world, {"status": {"operationState": None}})
-    _patch_owner(world, {"operation": state["operation"], "status": {"operationState": state}})
-
-
-def _self_heal(world: World) -> None:
-    """Restore the tracked ConfigMap from Git and mark the Application as Synced."""
-    if (live := world.objects.peek(*_CONFIGMAP_KEY)) is None:
-        uid = world.seed.derive_uuid("ConfigMap", "settings", world.next_serial())
-        live = apply_merge_patch(world.gitops.tracked_configmap, {"metadata": {"uid": uid}})
-    world.objects.put(_build_desired_configmap(world, live))
-    if world.gitops.records_sync:
-        _patch_owner(
-            world,
-            {
-                "operation": None,
-                "status": {"operationState": _build_operation_state(world, is_self_heal=True)},
-            },
-        )
-        world.gitops.has_new_commit = False
-    _set_sync_status(world, "Synced")
+def add_workload(world: World, name: str) -> None:
+    """Add a Deployment and its Service to the Application that manages the tracked ConfigMap."""
+    labels = {"app": name}
+    container = {"name": "main", "image": f"registry.example.com/{name}:1"}
+    specs: dict[str, KubeObject] = {
+        "Deployment": {
+            "replicas": 1,
+            "selector": {"matchLabels": labels},
+            "template": {"metadata": {"labels": labels}, "spec": {"containers": [container]}},
+        },
+        "Service": {"ports": [{"port": 80, "targetPort": 8080}], "selector": labels},
+    }
+    rows = list(git.list_rows(world.objects.peek(*_get_owner_key(world)) or {}))
+    for kind, spec in specs.items():
+        key = (kind, TARGET_NAMESPACE, name)
+        item = build_object(*key, world.seed.created_at, world.seed.derive_uuid(*key))
+        item["metadata"]["annotations"] = {UNMANAGED_ANNOTATION: "true"}
+        item["spec"] = spec
+        git.commit_object(world, item)
+        world.objects.put(item)
+        row = _CONFIGMAP_RESOURCE | {"kind": kind, "name": name, "status": "Synced"}
+        rows.append(row | {"group": "apps"} if kind == "Deployment" else row)
+    patch_application(world, _get_owner_key(world), {"status": {"resources": rows}})
 
 
 def set_status(world: World, **status: object) -> None:
     """Change these fields of the root Application's status."""
-    _patch_application(world, _get_root_key(world), {"status": status})
+    patch_application(world, _get_root_key(world), {"status": status})
 
 
-def _patch_owner(world: World, patch: KubeObject) -> None:
-    """Merge the patch into the Application that manages the tracked ConfigMap."""
-    _patch_application(world, _get_owner_key(world), patch)
-
-
-def _patch_application(world: World, key: tuple[str, str, str], patch: KubeObject) -> None:
+def patch_application(world: World, key: tuple[str, str, str], patch: KubeObject) -> None:
     """Merge the patch into an Application, if that exists."""
     if world.objects.peek(*key) is not None:
         world.objects.merge(*key, patch)
@@ -304,20 +247,26 @@ def _refresh_application_status(world: World, application: KubeObject) -> None:
 
     A running controller reconciles continuously, against the current spec.
     """
-    pod = world.objects.peek("Pod", get_argocd_namespace(world.layout), _CONTROLLER_POD)
-    is_running = pod is not None and pod["status"].get("phase") == "Running"
-    if (
-        get_object_key(application) in {_get_root_key(world), _get_owner_key(world)}
-        and "status" in application
-        and world.gitops.reconciles
-        and is_running
-    ):
-        application["status"]["reconciledAt"] = format_timestamp(
-            get_pod_time(world, _CONTROLLER_POD)
-        )
+    # A scenario may give any other Application a time of its own, to make its status stale.
+    compared_at = application.get("status", {}).get("reconciledAt")
+    is_main = get_object_key(application) in {_get_root_key(world), _get_owner_key(world)}
+    is_followed = is_main or compared_at == format_timestamp(world.seed.created_at)
+    if is_followed and "status" in application and is_controller_working(world):
+        application["status"]["reconciledAt"] = format_timestamp(get_controller_time(world))
         source = application.get("spec", {}).get("source")
         if source and "sync" in application["status"]:
             application["status"]["sync"]["comparedTo"] = {"source": copy_json(source)}
+
+
+def is_controller_working(world: World) -> bool:
+    """Return whether the application controller runs and compares Applications with Git."""
+    pod = world.objects.peek("Pod", get_argocd_namespace(world.layout), _CONTROLLER_POD)
+    return world.gitops.reconciles and pod is not None and pod["status"].get("phase") == "Running"
+
+
+def get_controller_time(world: World) -> datetime:
+    """Return the time by the application controller's clock."""
+    return get_pod_time(world, _CONTROLLER_POD)
 
 
 def get_pod_time(world: World, name_prefix: str) -> datetime:
@@ -355,7 +304,7 @@ def _build_application(world: World) -> KubeObject:
             "controllerNamespace": get_argocd_namespace(world.layout),
             "health": {"status": "Healthy"},
             "history": [first | revision],
-            "operationState": _build_operation_state(world, is_self_heal=False),
+            "operationState": _build_first_sync(world),
             "reconciledAt": format_timestamp(created_at),
             "sourceType": "Directory",
             "sync": {"revision": _get_head_revision(world), "status": "Synced"},
@@ -363,29 +312,20 @@ def _build_application(world: World) -> KubeObject:
     }
 
 
-def _build_operation_state(world: World, *, is_self_heal: bool) -> KubeObject:
-    """Return the `operationState` of a successful self-heal, or of the initial sync."""
-    now = get_pod_time(world, _CONTROLLER_POD)
+def _build_first_sync(world: World) -> KubeObject:
+    """Return the `operationState` of the first sync, which the operator has started."""
+    finished = get_controller_time(world) - timedelta(minutes=5)
     revision = build_infrastructure_history(world.layout).commits[-1]
-    source = _APPLICATION_SOURCE
-    if is_self_heal:
-        owner = world.objects.peek(*_get_owner_key(world)) or {}
-        revision = _get_head_revision(world)
-        source = owner.get("spec", {}).get("source", source)
-    now -= timedelta(minutes=0 if is_self_heal else 5)
-    sync: KubeObject = {"prune": True, "revision": revision}
-    result: KubeObject = {"revision": revision, "source": copy_json(source)}
-    result["resources"] = [_CONFIGMAP_SYNC_RESULT if is_self_heal else _NAMESPACE_SYNC_RESULT]
-    if is_self_heal and not world.gitops.has_new_commit:
-        sync["resources"] = [
-            {"kind": _CONFIGMAP_RESOURCE["kind"], "name": _CONFIGMAP_RESOURCE["name"]}
-        ]
-    initiated_by = {"automated": True} if is_self_heal else {"username": "admin"}
+    sync = {"prune": True, "revision": revision}
     return {
-        "finishedAt": format_timestamp(now),
-        "message": f"successfully synced ({'all tasks run' if is_self_heal else 'no more tasks'})",
-        "operation": {"initiatedBy": initiated_by, "retry": {"limit": 5}, "sync": sync},
+        "finishedAt": format_timestamp(finished),
+        "message": "successfully synced (no more tasks)",
+        "operation": {"initiatedBy": {"username": "admin"}, "retry": {"limit": 5}, "sync": sync},
         "phase": "Succeeded",
-        "startedAt": format_timestamp(now - timedelta(seconds=1)),
-        "syncResult": result,
+        "startedAt": format_timestamp(finished - timedelta(seconds=1)),
+        "syncResult": {
+            "revision": revision,
+            "source": dict(_APPLICATION_SOURCE),
+            "resources": [_NAMESPACE_SYNC_RESULT],
+        },
     }

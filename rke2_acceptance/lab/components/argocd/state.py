@@ -2,7 +2,7 @@
 
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import Final
+from typing import Final, NamedTuple
 
 from rke2_acceptance.lab.api.objects import KubeObject
 from rke2_acceptance.lab.model.layout import Layout
@@ -16,12 +16,23 @@ def get_argocd_namespace(layout: Layout) -> str:
     return layout.names.get("argocd_namespace", NAMESPACE)
 
 
+class Hook(NamedTuple):
+    """A hook in Git. `since` is the commit that added it, or empty if it was always there."""
+
+    application: str
+    manifest: KubeObject
+    since: str = ""
+
+
 @dataclass(slots=True)
 class ArgoCdState:
     """The state of the simulated Argo CD, including injected faults."""
 
-    # The ConfigMap as Git defines it. It is empty if Git manages none.
-    tracked_configmap: KubeObject = field(default_factory=dict)
+    # The objects as Git defines them, by kind, namespace and name.
+    manifests: dict[tuple[str, str, str], KubeObject] = field(default_factory=dict)
+    hooks: list[Hook] = field(default_factory=list)
+    # The commits since the first sync, oldest first.
+    pushed_revisions: list[str] = field(default_factory=list)
     # The versions have no build suffix.
     client_version: str = ARGOCD_VERSION
     server_version: str = ARGOCD_VERSION
@@ -44,7 +55,3 @@ class ArgoCdState:
     self_heals: bool = True
     # Whether the correction is recorded as a sync operation.
     records_sync: bool = True
-    # Whether Git has changed since the last sync, which makes a self-heal a full sync.
-    has_new_commit: bool = False
-    # The head of the branch, if it is newer than the commit of the first sync.
-    newer_revision: str = ""

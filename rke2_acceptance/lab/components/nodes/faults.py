@@ -11,6 +11,7 @@ from rke2_acceptance.lab.api import objects
 from rke2_acceptance.lab.api.objects import KubeObject
 from rke2_acceptance.lab.cluster import nodes
 from rke2_acceptance.lab.cluster.cni import get_node_pod_cidrs, get_pod_addresses
+from rke2_acceptance.lab.cluster.nodes import STATUS_UNKNOWN_FIELDS, mark_pods_not_ready
 from rke2_acceptance.lab.components.cilium import cilium
 from rke2_acceptance.lab.components.health import steady_state
 from rke2_acceptance.lab.components.nodes import taints
@@ -98,6 +99,9 @@ def inject_node_ready_status(world: World, node: str, status: str = "Unknown") -
     host = require_host(world, node)
     if world.objects.get("Node", "", host.name):
         condition = {"type": "Ready", "status": status, "reason": "NodeStatusUnknown"}
+        if status == "Unknown":
+            condition |= STATUS_UNKNOWN_FIELDS
+            mark_pods_not_ready(world, world.objects, host.name)
         world.objects.merge("Node", "", host.name, {"status": {"conditions": [condition]}})
 
 

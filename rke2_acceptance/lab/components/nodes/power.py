@@ -1,4 +1,4 @@
-"""A simulation of a reboot: processes stop, connections drop and enabled units start again."""
+"""A simulation of a power-off and a reboot: processes stop, and enabled units start again."""
 
 from dataclasses import replace
 
@@ -19,10 +19,24 @@ async def reboot(call: Invocation) -> int:
     return reboot_host(call)
 
 
+async def poweroff(call: Invocation) -> int:
+    """Simulate `poweroff`. The host stays off until the lab ends."""
+    if call.arguments:
+        raise UsageError("poweroff: the lab supports no arguments")
+    return power_off_host(call)
+
+
 async def shutdown(call: Invocation) -> int:
     """Simulate `shutdown -r now`."""
     if call.arguments not in (("-r", "now"), ("-r", "+0"), ("--reboot", "now")):
         raise UsageError("shutdown: the lab supports only `-r now`")
+    return reboot_host(call)
+
+
+def power_off_host(call: Invocation) -> int:
+    """Schedule the host's power-off if the user is root, and return the exit status."""
+    if call.user == "root":
+        call.world.faults.reboot_outcomes[call.host.name] = RebootOutcome.NEVER_RETURNS
     return reboot_host(call)
 
 

@@ -9,7 +9,7 @@ from datetime import UTC, datetime, timedelta
 from fnmatch import fnmatchcase
 
 from rke2_acceptance.lab.components.nodes import layers, servers
-from rke2_acceptance.lab.components.nodes.power import reboot_host
+from rke2_acceptance.lab.components.nodes.power import power_off_host, reboot_host
 from rke2_acceptance.lab.components.nodes.servers import list_drop_in_paths
 from rke2_acceptance.lab.model import actions, transient_units
 from rke2_acceptance.lab.model.filesystem import FileEntry, FileError, FileType
@@ -80,6 +80,8 @@ async def systemctl(call: Invocation) -> int:
             call.record_absent(f"unit {name}")
     if verb == "reboot":
         return reboot_host(call)
+    if verb == "poweroff":
+        return power_off_host(call)
     if verb in _MUTATING_VERBS:
         return await _change_units(call, verb, names, options)
     if verb == "list-units":

@@ -14,7 +14,12 @@ from rke2_acceptance.lab.components.argocd.manifest import (
     build_argocd_manifest,
 )
 from rke2_acceptance.lab.components.ceph.network import GATEWAY_CEPH_ADDRESS
-from rke2_acceptance.lab.components.ceph.storage import CEPH_FSID, CEPH_POOL
+from rke2_acceptance.lab.components.ceph.storage import (
+    CEPH_FSID,
+    CEPH_POOL,
+    CSI_SECRET,
+    STORAGE_CLASS,
+)
 from rke2_acceptance.lab.model.layout import Layout
 
 _AUTHOR = "Operator <operator@lab>"
@@ -139,14 +144,20 @@ def _build_role_files(content: str) -> dict[str, str]:
     return {f"ansible/roles/rke2-{role}/tasks/main.yml": content for role in ("server", "agent")}
 
 
-def _build_ceph_csi_files(cluster_id: str, monitor: str) -> dict[str, str]:
+def _build_ceph_csi_files(layout: Layout, cluster_id: str, monitor: str) -> dict[str, str]:
     """Return the contents of the Ceph CSI Helm values and StorageClass files, by path."""
+    ceph = layout.ceph
     values = f"csiConfig:\n  - clusterID: {cluster_id}\n    monitors:\n      - {monitor}\n"
     storage_class = (
-        "apiVersion: storage.k8s.io/v1\nkind: StorageClass\nmetadata:\n  name: ceph-rbd\n"
-        f"provisioner: rbd.csi.ceph.com\nparameters:\n  clusterID: {cluster_id}\n  pool: "
-        f"{CEPH_POOL}\n"
+        "apiVersion: storage.k8s.io/v1\nkind: StorageClass\n"
+        f"metadata:\n  name: {ceph.storage_class if ceph else STORAGE_CLASS}\n"
+        "provisioner: rbd.csi.ceph.com\nallowVolumeExpansion: true\n"
+        f"parameters:\n  clusterID: {cluster_id}\n  pool: {ceph.pool if ceph else CEPH_POOL}\n"
     )
+    namespace, secret = CSI_SECRET
+    for operation in ("provisioner", "controller-expand", "node-stage"):
+        key = f"csi.storage.k8s.io/{operation}-secret"
+        storage_class += f"  {key}-name: {secret}\n  {key}-namespace: {namespace}\n"
     # A comment may still contain the placeholder, and checks must tolerate that.
     return {
         "kubernetes/ceph-csi/values.yaml": f"# clusterID: <cluster-id>, see README\n{values}",
@@ -174,11 +185,11 @@ def build_infrastructure_history(layout: Layout | None = None) -> GitHistory:
             "kubernetes/gitops/app.root.yaml": "kind: Application\n",
             ARGOCD_MANIFEST_PATH: build_argocd_manifest(),
         },
-        "Add the CSI driver": _build_ceph_csi_files("<cluster-id>", "<MONValue1>"),
+        "Add the CSI driver": _build_ceph_csi_files(layout, "<cluster-id>", "<MONValue1>"),
         "Route the nodes to Ceph": {
             GROUP_VARS_PATH: _render_group_vars(layout, GATEWAY_CEPH_ADDRESS)
         },
-        "Name the Ceph cluster": _build_ceph_csi_files(CEPH_FSID, "192.168.96.10:6789"),
+        "Name the Ceph cluster": _build_ceph_csi_files(layout, CEPH_FSID, "192.168.96.10:6789"),
     }
     for path, text in layout.reviewed_files:
         last_change = next((files for files in reversed(commits.values()) if path in files), first)

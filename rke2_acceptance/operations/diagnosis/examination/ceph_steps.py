@@ -32,6 +32,7 @@ if TYPE_CHECKING:
 
 _DRIVER_WORKLOAD: Final = re.compile(r".*/.*(csi.*rbd|rbd.*csi|ceph-csi).*")
 _MAX_PODS: Final = 3
+_MAX_CONTINUATIONS: Final = 3
 _CURRENT_PERIOD: Final = timedelta(minutes=10)
 """An error that lasts is reported again within this time, which is twice the longest back-off."""
 _RETRY: Final = "code = aborted"
@@ -91,13 +92,25 @@ def quote_rbd_driver(
         except InconclusiveError as error:
             step.unread.append(f"the log of pod {pod} was not read: {summarize_reason(error)}")
             continue
-        texts = [text for text in log.text.splitlines() if any(name in text for name in names)]
+        entries = _join_continuations(log.text.splitlines())
+        texts = [text for text in entries if any(name in text for name in names)]
         for line in _reduce_calls(texts):
             # An event usually repeats the driver's error, unless it was cut off.
             is_better = all(line.strength < quote.line.strength for quote in step.quotes)
             is_repeated = line.quote[-_COMPARED_LENGTH:].lower() in step.error_text
             if is_better or (line.strength is Strength.ERROR and not is_repeated):
                 step.add_quotes(f"pod {pod} ({DRIVER_CONTAINER})", [line], log.command)
+
+
+def _join_continuations(texts: Iterable[str]) -> list[str]:
+    """Append the reasons that `rbd` prints on lines of their own to the error that they follow."""
+    entries: list[list[str]] = []
+    for text in texts:
+        if entries and text.startswith("rbd: ") and len(entries[-1]) <= _MAX_CONTINUATIONS:
+            entries[-1].append(text)
+        else:
+            entries.append([text])
+    return [" ".join(entry) for entry in entries]
 
 
 @without_traceback

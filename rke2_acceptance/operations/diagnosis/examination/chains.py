@@ -27,7 +27,7 @@ from rke2_acceptance.operations.diagnosis.examination.advice import (
 )
 from rke2_acceptance.operations.diagnosis.examination.object_reader import is_platform_namespace
 from rke2_acceptance.operations.diagnosis.examination.other_end import list_mentioned_nodes
-from rke2_acceptance.operations.diagnosis.examination.steps import Step, follow_lookup
+from rke2_acceptance.operations.diagnosis.examination.steps import Quote, Step, follow_lookup
 from rke2_acceptance.operations.diagnosis.examination.subjects import (
     Kind,
     Subject,
@@ -107,11 +107,12 @@ class ObjectExaminer:
                 subjects = [*follow_lookup(finding.lower()), *subjects]
             visited: list[Subject] = []
             chain = self._follow(subjects, visited)
-            steps = filter(None, map(self._steps.get, visited))
+            steps = list(filter(None, map(self._steps.get, visited)))
             unread = [note for step in steps for note in step.unread][:1]
-            if unread and not chain:
+            recurring = _select_recurring(chain, steps)
+            if (unread or recurring) and not chain:
                 chain = [Step(finding.where or visited[0].name, has_failed=False)]
-            return self._describe(finding, chain, unread) if chain else None
+            return self._describe(finding, chain, unread, recurring) if chain else None
         except (InconclusiveError, ParseError):
             # The checks themselves report that the API does not answer.
             return None
@@ -146,13 +147,17 @@ class ObjectExaminer:
         return self._steps[subject]
 
     def _describe(
-        self, finding: Finding, chain: Sequence[Step], unread: Sequence[str]
+        self,
+        finding: Finding,
+        chain: Sequence[Step],
+        unread: Sequence[str],
+        recurring: Sequence[Quote],
     ) -> Explanation:
         """Return what a chain shows, starting with its end."""
         *effects, end = chain
         # The error of the nearest effect shows that it really depends on the end of the chain.
         earlier = [quote for step in effects for quote in step.quotes[:1]]
-        quotes = [*end.quotes[: end.max_quotes], *earlier[-1:]]
+        quotes = [*end.quotes[: end.max_quotes], *recurring, *earlier[-1:]]
         # A Service, its workload and its pod count as one link, which is named after the pod.
         labels = list(
             {step.causes or step.label: step.label for step in chain if step.label}.values()
@@ -161,6 +166,7 @@ class ObjectExaminer:
         if len(labels) > 1:
             notes.insert(0, " -> ".join(labels))
         suspect, fix, measured = _find_suspect(chain)
+        notes += [note for step in chain for note in step.chain_notes if note != suspect]
         if end.repair_note and suspect:
             fix += (Fix(end.repair_note, Effect.HARMLESS),)
         ctx = self.reader.ctx
@@ -198,6 +204,15 @@ def _examine_subject(reader: ObjectReader, subject: Subject) -> Step | None:
     return _EXAMINERS[subject.kind](reader, subject.name)
 
 
+def _select_recurring(chain: Sequence[Step], visited: Sequence[Step]) -> list[Quote]:
+    """Return a recurring line of the chain's end or of a step beside it, if nothing is better."""
+    end = chain[-1:]
+    if any(step.is_conclusive or step.suspect or step.has_logged_error for step in end):
+        return []
+    steps = end if any(step.has_logged_error for step in chain) else [*end, *visited]
+    return [step.recurring for step in steps if step.recurring][:1]
+
+
 def _find_suspect(chain: Sequence[Step]) -> tuple[str, tuple[Fix, ...], set[Precondition]]:
     """Return the suspected cause at the end of a chain, its repair, and what was measured."""
     *effects, end = chain
@@ -212,7 +227,9 @@ def _find_suspect(chain: Sequence[Step]) -> tuple[str, tuple[Fix, ...], set[Prec
         return _find_suspect(effects) if effects else ("", (), set())
     if end.fallback_suspect:
         return end.fallback_suspect, (), end.measured
-    if any(step.label and step.causes != end.causes for step in effects):
+    # A chain can return to another pod of the workload at which it has begun.
+    is_circle = bool(end.causes) and any(step.causes == end.causes for step in effects[:1])
+    if not is_circle and any(step.label and step.causes != end.causes for step in effects):
         return f"it follows from the failure of {end.label}", end.fix, end.measured
     return "", (), end.measured
 

@@ -11,7 +11,7 @@ from rke2_acceptance.cluster.queries.secrets import without_traceback
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.operations.diagnosis.causes import workload_cause
 from rke2_acceptance.operations.diagnosis.examination.explain import summarize_reason
-from rke2_acceptance.operations.diagnosis.examination.gate_causes import find_keepalived_error
+from rke2_acceptance.operations.diagnosis.examination.keepalived_log import find_keepalived_error
 from rke2_acceptance.operations.diagnosis.examination.log_reader import parse_log
 from rke2_acceptance.operations.diagnosis.examination.reduction import (
     RECENT_SECONDS,
@@ -21,6 +21,7 @@ from rke2_acceptance.operations.diagnosis.examination.reduction import (
 )
 from rke2_acceptance.operations.diagnosis.examination.shared_reduction import (
     Focus,
+    find_recurring_shared_line,
     reduce_keepalived_journal,
     reduce_shared_log,
 )
@@ -125,7 +126,11 @@ def quote_shared_logs(
             for container in containers[:_MAX_CONTAINERS]:
                 log = reader.read_shared_log(pod, container)
                 source = f"pod {pod} ({container.name})"
-                subject_lines, program_lines = reduce_shared_log(log.text.splitlines(), focus)
+                texts = log.text.splitlines()
+                subject_lines, program_lines = reduce_shared_log(texts, focus)
+                if not (subject_lines or program_lines):
+                    recurring = find_recurring_shared_line(texts, focus)
+                    step.add_recurring(source, recurring, log.command)
                 about_subject += [Quote(source, line, log.command) for line in subject_lines]
                 about_program += [Quote(source, line, log.command) for line in program_lines]
         except InconclusiveError as error:

@@ -25,7 +25,7 @@ from rke2_acceptance.cluster.queries.kube.nodes import (
 )
 from rke2_acceptance.cluster.queries.kube.objects import parse_response_or_none
 from rke2_acceptance.cluster.queries.query import Observer, or_unknown
-from rke2_acceptance.cluster.queries.requests import KubeGet
+from rke2_acceptance.cluster.queries.requests import HostCommand, KubeGet
 from rke2_acceptance.cluster.queries.results import (
     ParseError,
     Unknown,
@@ -56,6 +56,7 @@ from rke2_acceptance.components.nodes.restore_guard import RestoreGuards
 from rke2_acceptance.components.nodes.setting_keys import get_component_flags, get_value, is_enabled
 from rke2_acceptance.components.nodes.setting_values import reduce_settings, reveal_value
 from rke2_acceptance.components.nodes.start_rules import identity, server_url, tokens
+from rke2_acceptance.components.nodes.start_rules.host_facts import Listener, parse_listeners
 from rke2_acceptance.components.nodes.start_rules.prerequisites import check_node_prerequisites
 from rke2_acceptance.components.nodes.start_rules.shared_settings import (
     ServerSettings,
@@ -140,6 +141,7 @@ class Evidence:
             RKE2 does not run here.
         other_ends: What the other servers have observed of the node.
         host: What the host rules have found, and what differs from a stock host.
+        listeners: The processes that listen on any TCP port.
         error_id: The ID by which a failed command refers to a line of the journal.
     """
 
@@ -160,6 +162,7 @@ class Evidence:
     ready_namesake: str = ""
     other_ends: Sequence[OtherEnd] = ()
     host: HostEvidence = field(default_factory=HostEvidence)
+    listeners: Sequence[Listener] = ()
     error_id: str = ""
 
 
@@ -209,6 +212,7 @@ def query_evidence(
         or_unknown(_query_ready_namesake(ctx, node, state)),
         ctx.query(EtcdClusters).running.subquery(),
         ctx.query(EtcdClusters).preconditions.subquery([node]) if node.runs_etcd else None,
+        or_unknown(_query_listeners(ctx, node)),
         or_unknown(_register_moved_registry_passwords(ctx, node)),
         or_unknown(_register_template_passwords(ctx, node)),
     )
@@ -247,6 +251,7 @@ def query_evidence(
         ready_namesake=ready_namesake,
         other_ends=other_ends,
         host=host,
+        listeners=() if isinstance(answers[14], Unknown) else answers[14],
         error_id=error_id,
     )
 
@@ -294,6 +299,13 @@ def _query_logs(ctx: Context, node: Node) -> Query[tuple[dict[Log, Result | None
         log: build_moved_log_request(ctx.cluster, node, moved[log]) for log in moved
     }
     return results, moved
+
+
+def _query_listeners(ctx: Context, node: Node) -> Query[list[Listener]]:
+    """Return the listeners on all ports. The host rules know only RKE2's most important ones."""
+    command = "sudo -n ss -Hltnp"
+    result = yield HostCommand(node.name, command, ctx.limits.command, secret=True, is_batched=True)
+    return parse_listeners(require_success(result).text)
 
 
 def _query_pinned_server(ctx: Context, node: Node) -> Query[str]:

@@ -10,7 +10,7 @@ from rke2_acceptance.cluster.inventory.cluster import Role
 from rke2_acceptance.cluster.queries.findings import Finding, Fix, reword, split_into_findings
 from rke2_acceptance.cluster.queries.host.tcp import TcpResult
 from rke2_acceptance.cluster.queries.known_causes import Log, Topic, get_cause
-from rke2_acceptance.cluster.queries.results import Unknown
+from rke2_acceptance.cluster.queries.results import Unknown, excerpt
 from rke2_acceptance.cluster.transport.adaptation import remove_sudo, replace_paths
 from rke2_acceptance.common.findings.repairs import Edit, Effect
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
@@ -29,6 +29,7 @@ from rke2_acceptance.operations.diagnosis.examination.log_reader import (
 )
 from rke2_acceptance.operations.diagnosis.examination.other_end import Refusal, find_refusal
 from rke2_acceptance.operations.diagnosis.examination.pod_reduction import reduce_topic
+from rke2_acceptance.operations.diagnosis.examination.recurring import find_recurring_node_line
 from rke2_acceptance.operations.diagnosis.examination.reduction import Strength, find_decisive_lines
 from rke2_acceptance.operations.diagnosis.repair_filter import Situation, filter_repair
 from rke2_acceptance.records.applylog.explanations import Explanation
@@ -51,6 +52,7 @@ _BLOCKED_PORTS: Final = Suspicion(
     (Fix("Open the ports that are blocked between this node and the servers.", Effect.HARMLESS),),
 )
 _CONNECTION_ERROR: Final = re.compile(r"refused|reset by|no route|unreachable|timeout|deadline|EOF")
+_TAKEN_PORT: Final = re.compile(r":(\d{1,5}): bind: address already in use")
 _REMOTE_ADDRESS: Final = re.compile(r"(?:dial tcp |->)(?!127\.|\[::1\])\[?([\w.:-]+?)\]?:(\d+): ")
 
 
@@ -63,7 +65,7 @@ def explain_node(node: Node, evidence: Evidence, topic: Topic | None = None) -> 
     lines, examined = _reduce_logs(node, evidence, topic)
     logged = [f"{line.log}: {line.quote}" for line in lines]
     if topic is None:
-        examined = [*_list_observations(evidence), *examined]
+        examined = [*_name_port_holders(lines, evidence), *_list_observations(evidence), *examined]
         refusal = find_refusal(node, evidence.other_ends)
         # No server can connect to a node on which RKE2 does not run.
         is_effect = refusal and refusal.may_be_effect and not state.is_running
@@ -75,7 +77,11 @@ def explain_node(node: Node, evidence: Evidence, topic: Topic | None = None) -> 
         if not refusal and all(line.strength is Strength.EFFECT for line in lines):
             result = f"RKE2 runs, and {NO_CAUSE} of any failure" if state.has_started else NO_CAUSE
             examined.append(_describe_stop(evidence) or result)
-        suspicion = next(_list_suspicions(node, evidence, lines, refusal), Suspicion())
+        errors = [line for line in lines if line.strength is not Strength.RECURRING]
+        if lines and not errors:
+            runs = "RKE2 runs, and " if state.has_started else ""
+            examined.append(f"{runs}the quoted line is the failure that its logs repeat most")
+        suspicion = next(_list_suspicions(node, evidence, errors, refusal), Suspicion())
         examined = [text for text in examined if text != suspicion.cause]
     elif topic is Topic.STATIC_PODS:
         causes = evidence.host.causes
@@ -123,6 +129,19 @@ def _must_not_join_yet(node: Node, evidence: Evidence) -> bool:
     unit = evidence.state.unit
     is_unused = unit.active == "inactive" and not (unit.started or unit.enabled)
     return evidence.is_restore_open and node.role is Role.WORKER and is_unused
+
+
+def _name_port_holders(lines: Sequence[DecisiveLine], evidence: Evidence) -> list[str]:
+    """Return who listens on each port that a line reports as taken, unless a host rule says so."""
+    if any(finding.code == "port-in-use" for finding in evidence.host.causes):
+        return []
+    ports = {int(port) for line in lines for port in _TAKEN_PORT.findall(line.quote)}
+    holders = (
+        f"{excerpt(listener.process)} (pid {listener.pid}) holds TCP port {listener.port}"
+        for listener in evidence.listeners
+        if listener.port in ports
+    )
+    return list(dict.fromkeys(holders))[:_MAX_PORTS]
 
 
 def _list_observations(evidence: Evidence) -> Iterator[str]:
@@ -184,6 +203,9 @@ def _reduce_logs(
         lines = reduce_topic(logs.get(Log.JOURNAL, ()), topic, evidence.error_id)
     else:
         lines = find_decisive_lines(logs, evidence.now, has_started=state.has_started)
+        if not lines:
+            recurring = find_recurring_node_line(logs, evidence.now, has_started=state.has_started)
+            lines = [recurring] if recurring else []
     if state.unit.active == "inactive":
         # Someone has stopped it. Only what already kept it from running is worth knowing.
         lines = [line for line in lines if line.strength < Strength.SYMPTOM]
@@ -240,7 +262,7 @@ def _list_suspicions(
     if not best and unit.load == "loaded" and _describe_stop(evidence):
         start = f"{'sudo ' if node.login.sudo else ''}systemctl start {unit.name}"
         advice = f"Find out whether it is meant to be off. If not, run `{start}`."
-        yield Suspicion(fix=(Fix(advice, Effect.STARTS),))
+        yield Suspicion(fix=(Fix(advice, Effect.STARTS_RKE2),))
     if evidence.has_blocked_port:
         yield _BLOCKED_PORTS
     if best and best.strength is Strength.EXIT and not (refusal and refusal.line.cause):

@@ -5,7 +5,6 @@ Each fault becomes a finding. Its `symptom_of` has the id of the deeper fault th
 
 from __future__ import annotations
 
-import re
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Final
 
@@ -26,11 +25,8 @@ from rke2_acceptance.cluster.queries.known_causes import Log
 from rke2_acceptance.cluster.queries.kube.nodes import NodeList, Nodes
 from rke2_acceptance.cluster.queries.kube.workloads import DaemonSets
 from rke2_acceptance.cluster.queries.query import or_unknown
-from rke2_acceptance.cluster.queries.requests import HostCommand
 from rke2_acceptance.cluster.queries.results import (
     Unknown,
-    parse_stdout,
-    require_success,
 )
 from rke2_acceptance.cluster.queries.subjects import Kind, Subject
 from rke2_acceptance.common.findings.causes import Cause, is_shown_by_gate
@@ -39,7 +35,6 @@ from rke2_acceptance.common.messages.text import sanitize
 from rke2_acceptance.components.etcd.majority import count_quorum
 from rke2_acceptance.components.etcd.members import EtcdMetrics
 from rke2_acceptance.components.nodes.api import Api, Readyz
-from rke2_acceptance.components.nodes.journal import parse_journal
 from rke2_acceptance.components.nodes.listeners import LOOPBACK
 from rke2_acceptance.components.nodes.server_ports import ServerPort, describe_blocked_port
 from rke2_acceptance.components.pods import system_components as pods
@@ -47,8 +42,10 @@ from rke2_acceptance.components.vip.vip import Vip, VipStatus
 from rke2_acceptance.operations.diagnosis.examination.host_faults import (
     build_lost_founder_finding,
     build_renamed_finding,
+    build_silent_kubelet_finding,
     query_gateway_fault,
 )
+from rke2_acceptance.operations.diagnosis.examination.keepalived_log import query_keepalived_error
 from rke2_acceptance.operations.diagnosis.examination.log_reader import format_log_command
 
 if TYPE_CHECKING:
@@ -62,23 +59,6 @@ if TYPE_CHECKING:
 MAX_WORKERS: Final = 10
 """The most workers that are contacted for each reason. Many that fail usually share their cause."""
 _MAX_TEXT_LENGTH: Final = 300
-_JOURNAL_COMMAND: Final = (
-    "sudo -n journalctl -u keepalived.service -n 100 -o json --all --no-pager"
-    " --output-fields=MESSAGE"
-)
-_KEEPALIVED_START: Final = re.compile(r"Starting [Kk]eepalived")
-_KEEPALIVED_ERRORS: Final = (
-    re.compile(r"interface .* doesn't exist|Non-existent interface|daemon is already running"),
-    re.compile(r"(?:Unable|Failed) to \w+ configuration file|Configuration file '"),
-    re.compile(r"no configuration to run|unmet condition|Condition check"),
-    re.compile(r"exited due to|code=(?:killed|dumped)"),
-    re.compile(r"Line \d+\)"),
-    re.compile(r"permanent error|died: Exiting|code=exited"),
-)
-"""What explains why keepalived does not run, from the most specific to the least.
-
-keepalived survives many errors, such as a library that it cannot load and most wrong lines.
-"""
 _NO_HAND_EDITS: Final = "Do not install or edit anything by hand."
 
 
@@ -174,6 +154,7 @@ def query_causes(
             holders = [host for host in hosts if host.node.name in vip.holders]
             yield [or_unknown(_add_firewall_cause(causes, ctx, host)) for host in holders]
     if has_api_access and isinstance(registered, NodeList):
+        _add_silent_kubelet_causes(causes, cluster, registered)
         yield or_unknown(_add_pod_causes(causes, ctx, registered))
     return causes
 
@@ -273,7 +254,7 @@ def _add_rke2_cause(
 def _build_absent_finding(cluster: Cluster, node: Node, *, was_applied: bool) -> Finding:
     """Return the finding for a host without RKE2's unit."""
     observed = "RKE2 is not installed"
-    hint: Hint = Fix("Install RKE2 there, or correct the inventory.", Effect.STARTS)
+    hint: Hint = Fix("Install RKE2 there, or correct the inventory.", Effect.STARTS_RKE2)
     if was_applied:
         observed += ", although the cluster has a Node of this name"
         hint = Diagnose("find out who removed RKE2, and whether the inventory has the right host")
@@ -283,7 +264,7 @@ def _build_absent_finding(cluster: Cluster, node: Node, *, was_applied: bool) ->
         hint = Fix(
             f"Run the {playbook} playbook for each node named above. If that has failed, "
             f"read its output first. {_NO_HAND_EDITS}",
-            Effect.STARTS,
+            Effect.STARTS_RKE2,
         )
     cause = f"{Cause.RKE2_ABSENT} {'removed' if was_applied else node.role}"
     return Finding(observed, where=node.name, code=Cause.RKE2_ABSENT, hint=hint, cause=cause)
@@ -420,7 +401,7 @@ def _add_keepalived_cause(causes: Causes, ctx: Context, host: _HostState) -> Que
         finding = Finding(state, where=name, code=Cause.KEEPALIVED_ABSENT, hint=hint)
         causes.add(finding, Cause.KEEPALIVED_DOWN.on(name), symptom_of=[Cause.RKE2_ABSENT.on(name)])
         return
-    line = yield or_unknown(_query_keepalived_error(ctx, host.node))
+    line = yield or_unknown(query_keepalived_error(ctx, host.node))
     details = [f"its journal: {line}"] if line and isinstance(line, str) else []
     start = f"`{'sudo ' if host.node.login.sudo else ''}systemctl start keepalived`"
     if unit.active == "inactive" and not details:
@@ -442,21 +423,6 @@ def _add_keepalived_cause(causes: Causes, ctx: Context, host: _HostState) -> Que
         cause=_get_unit_cause(unit),
     )
     causes.add(finding, symptom_of=[Cause.RKE2_ABSENT.on(name)])
-
-
-def _query_keepalived_error(ctx: Context, node: Node) -> Query[str]:
-    """Return the decisive line of keepalived's journal, which is not kept as evidence."""
-    result = yield HostCommand(node.name, _JOURNAL_COMMAND, ctx.limits.command, secret=True)
-    entries = parse_stdout(require_success(result), parse_journal, quote=False)
-    return find_keepalived_error([entry.text or "" for entry in entries])
-
-
-def find_keepalived_error(lines: Sequence[str]) -> str:
-    """Return the line that best explains why keepalived's latest start has ended, if any does."""
-    starts = [index for index, line in enumerate(lines) if _KEEPALIVED_START.match(line)]
-    latest = [line for line in lines[max(starts, default=0) :] if "auth_pass" not in line]
-    errors = (line for pattern in _KEEPALIVED_ERRORS for line in latest if pattern.search(line))
-    return sanitize(next(errors, ""), _MAX_TEXT_LENGTH)
 
 
 def _add_endpoint_cause(causes: Causes, cluster: Cluster, vip: VipStatus | Unknown | None) -> None:
@@ -509,16 +475,31 @@ def _describe_candidates(servers: Sequence[str], faults: Sequence[Finding | None
     )
 
 
+def _add_silent_kubelet_causes(causes: Causes, cluster: Cluster, registered: NodeList) -> None:
+    """Add the fault of each node that does not report, unless its host has shown the reason.
+
+    The API's status of such a node's pods is stale, so they must not be blamed for it.
+    """
+    names = {node.name for node in cluster.nodes}
+    for node in registered.nodes:
+        alias = Cause.RKE2_DOWN.on(node.name)
+        if node.name in names and node.ready_status == "Unknown" and not causes.find([alias]):
+            finding = build_silent_kubelet_finding(node)
+            causes.add(finding, alias, symptom_of=[Cause.API_DOWN.on(node.name)])
+
+
 def _add_pod_causes(causes: Causes, ctx: Context, registered: NodeList) -> Query[None]:
     """Add the faults of the components of the pod network and of DNS."""
     cluster = ctx.cluster
     components = ctx.query(pods.Components)
-    daemonsets, agents, operators, relays, coredns = yield (
+    has_proxies = cluster.has(Part.CILIUM) and cluster.has(Part.KUBE_PROXY)
+    daemonsets, agents, operators, relays, coredns, proxies = yield (
         ctx.query(DaemonSets).all_daemonsets.subquery(),
         components.agents.subquery(),
         components.operators.subquery(),
         components.relay.subquery(),
         components.coredns.subquery(),
+        components.kube_proxies.subquery() if has_proxies else None,
     )
     if cluster.has(Part.CILIUM):
         joined = [node for node in cluster.nodes if node.name in registered.names]
@@ -531,6 +512,9 @@ def _add_pod_causes(causes: Causes, ctx: Context, registered: NodeList) -> Query
         has_operator = any(pod.node for pod in operators.pods)
         has_agent = any(pod.healthy for pod in agents.pods)
         for node in joined:
+            # Without any kube-proxy, the examination of an agent finds the setting at fault.
+            if proxies and proxies.pods:
+                _add_proxy_cause(causes, node, agents, proxies)
             _add_agent_cause(causes, node, agents, needs_operator=not (has_operator or has_agent))
     if cluster.has(Part.HUBBLE):
         _add_component_causes(causes, Cause.HUBBLE_RELAY, pods.HUBBLE_RELAY, relays)
@@ -552,6 +536,21 @@ def _build_no_cilium_finding(cluster: Cluster) -> Finding:
     )
 
 
+def _add_proxy_cause(causes: Causes, node: Node, agents: PodList, proxies: PodList) -> None:
+    """Add the fault of a node's kube-proxy, if the Cilium agent there runs and is not Ready."""
+    has_waiting_agent = any(
+        pod.node == node.name and not pod.healthy and (pod.phase == "Running" or pod.restarts)
+        for pod in agents.pods
+    )
+    if not has_waiting_agent or causes.find([Cause.RKE2_DOWN.on(node.name)]):
+        return
+    for finding in map(
+        Finding, pods.check_one_ready_pod_per_node(proxies, pods.KUBE_PROXY, [node])
+    ):
+        details = (*finding.details, "the Cilium agent needs it to reach the API's Service")
+        causes.add(finding.copy_with(code=Cause.KUBE_PROXY, details=details))
+
+
 def _add_agent_cause(causes: Causes, node: Node, agents: PodList, *, needs_operator: bool) -> None:
     """Add the fault of a node whose Cilium agent is missing or not Ready."""
     own_pods = [pod for pod in agents.pods if pod.node == node.name]
@@ -570,7 +569,7 @@ def _add_agent_cause(causes: Causes, node: Node, agents: PodList, *, needs_opera
             own_pods, agent.name, [node], Diagnose(agent.hint)
         )
         finding = Finding(add_subjects(findings[0], agent.subjects), code=Cause.CILIUM_AGENT)
-        deeper = list(finding.symptom_of)
+        deeper = [*finding.symptom_of, Cause.KUBE_PROXY.on(node.name)]
         if needs_operator and any(pod.phase == "Running" for pod in own_pods):
             deeper.append(Cause.CILIUM_OPERATOR)
         causes.add(finding, *names, symptom_of=deeper)

@@ -1,4 +1,4 @@
-"""Findings for a gateway that is down, and for hosts that were rebuilt or renamed."""
+"""Findings for a gateway that is down, and for hosts that are silent, rebuilt or renamed."""
 
 from __future__ import annotations
 
@@ -11,8 +11,10 @@ from rke2_acceptance.cluster.queries.host.forwarding import (
     FIND_SYSCTL_COMMAND,
     READ_FORWARDING_COMMANDS,
 )
+from rke2_acceptance.cluster.queries.host.units import format_unit_hint
 from rke2_acceptance.cluster.queries.requests import HostCommand, NoResponse
 from rke2_acceptance.cluster.queries.results import (
+    excerpt,
     parse_stdout,
     require_executed,
     require_success,
@@ -23,6 +25,7 @@ from rke2_acceptance.common.findings.repairs import Effect
 if TYPE_CHECKING:
     from rke2_acceptance.cluster.inventory.cluster import Gateway, Node
     from rke2_acceptance.cluster.queries.context import Context
+    from rke2_acceptance.cluster.queries.kube.nodes import RegisteredNode
     from rke2_acceptance.cluster.queries.query import Query
 
 
@@ -70,6 +73,19 @@ def build_lost_founder_finding(name: str) -> Finding:
         code=Cause.FOUNDER_LOST,
         details=["if it is set up again without `server`, it founds a second cluster"],
         hint=Diagnose("change nothing; find out whether this host was rebuilt or rolled back"),
+    )
+
+
+def build_silent_kubelet_finding(node: RegisteredNode) -> Finding:
+    """Return the finding for a Node whose Ready condition is Unknown."""
+    ready = node.status.find("Ready", "Unknown")
+    reason = ready.message or ready.reason if ready else ""
+    return Finding(
+        f"{node.name} is not Ready, because its kubelet does not report",
+        where=node.name,
+        code=Cause.KUBELET_SILENT,
+        details=[f"its Ready condition is Unknown: {excerpt(reason)}"] if reason else [],
+        hint=format_unit_hint(node.name, "'rke2-*'"),
     )
 
 

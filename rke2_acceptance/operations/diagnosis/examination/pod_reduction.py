@@ -14,6 +14,10 @@ from rke2_acceptance.cluster.queries.known_causes import Log, Topic, load_known_
 from rke2_acceptance.cluster.queries.log_lines import LogLevel, LogLine, parse_log_line
 from rke2_acceptance.cluster.queries.secrets import without_traceback
 from rke2_acceptance.operations.diagnosis.examination.advice import find_general_cause
+from rke2_acceptance.operations.diagnosis.examination.recurring import (
+    quote_recurring,
+    select_recurring,
+)
 from rke2_acceptance.operations.diagnosis.examination.reduction import (
     EXIT_LINES,
     FAILURE_WORD,
@@ -30,8 +34,9 @@ from rke2_acceptance.operations.diagnosis.examination.reduction import (
 )
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator, Sequence
+    from collections.abc import Collection, Iterator, Sequence
 
+    from rke2_acceptance.cluster.queries.known_causes import KnownCause
     from rke2_acceptance.cluster.queries.kube.pod_model import StateDetails
     from rke2_acceptance.components.nodes.journal import LogEntry
     from rke2_acceptance.operations.diagnosis.examination.reduction import DecisiveLine, Line
@@ -110,7 +115,7 @@ def reduce_pod_log(lines: Sequence[str], *, has_exited: bool) -> list[DecisiveLi
     """
     parsed = _drop_solved_connection_errors(list(parse_pod_lines(lines[-_MAX_LINES:])))
     causes = select_causes(parsed)
-    is_traced = any(map(_TRACE.match, lines))
+    is_traced = has_traces(lines)
     exits = [index for index, line in enumerate(parsed) if line.is_exit]
     # A script goes on after one of its commands has failed, so only the last exit counts.
     end = exits[-1] if exits else len(parsed) - 1
@@ -139,6 +144,11 @@ def reduce_pod_log(lines: Sequence[str], *, has_exited: bool) -> list[DecisiveLi
                 candidates.append(Candidate(line, Strength.ERROR))
     candidates = list(_drop_outdated_causes(candidates, parsed, lines))
     return _add_start_of_burst(_choose_best(candidates), candidates, parsed, lines)
+
+
+def has_traces(texts: Sequence[str]) -> bool:
+    """Return whether the log is that of a script which prints its commands."""
+    return any(map(_TRACE.match, texts))
 
 
 def _add_start_of_burst(
@@ -290,10 +300,24 @@ def reduce_topic(
         return find_last_exit(journal)
     patterns = load_known_lines().topics[topic]
     lines = [line for line in parse_lines(Log.JOURNAL, journal) if patterns.matches(line.key)]
-    errors = [line for line in lines if is_error(line)]
+    causes = select_causes(lines)
+    errors = [line for line in lines if is_error(line) or _shows_cause(line, causes)]
     attempts = [line for line in lines if line.key.startswith("saving etcd snapshot to")]
-    last_attempt = max((line.at for line in attempts or errors), default=0.0)
-    return reduce_errors([line for line in errors if line.at >= last_attempt - _ATTEMPT_SECONDS])
+    last_attempt = max((line.at for line in attempts or errors or lines), default=0.0)
+    current = {line for line in lines if line.at >= last_attempt - _ATTEMPT_SECONDS}
+    chosen = reduce_errors([line for line in errors if line in current])
+    return chosen or reduce_recurring(lines, current)
+
+
+def _shows_cause(line: Line, causes: list[KnownCause]) -> bool:
+    """Return whether the catalogue has a cause for the line, and does not list it as harmless."""
+    return not (line.is_noise or line.is_secondary) and find_cause(line, causes) is not None
+
+
+def reduce_recurring(lines: Sequence[Line], current: Collection[Line]) -> list[DecisiveLine]:
+    """Return the failure that recurs most, if any does, without the parts that may be private."""
+    line = select_recurring(lines, current)
+    return [quote_recurring(replace(line, text=remove_private_parts(line.text)))] if line else []
 
 
 def reduce_errors(lines: list[Line]) -> list[DecisiveLine]:

@@ -15,6 +15,7 @@ from rke2_acceptance.common.findings.repairs import Edit, Effect
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.components.nodes.journal import LogEntry
 from rke2_acceptance.operations.diagnosis.causes import workload_cause
+from rke2_acceptance.operations.diagnosis.examination.attached_elsewhere import examine_other_node
 from rke2_acceptance.operations.diagnosis.examination.ceph_steps import (
     quote_kernel,
     quote_rbd_driver,
@@ -37,7 +38,10 @@ from rke2_acceptance.operations.diagnosis.examination.pod_reduction import (
     reduce_pod_log,
 )
 from rke2_acceptance.operations.diagnosis.examination.reduction import Strength, find_decisive_lines
-from rke2_acceptance.operations.diagnosis.examination.shared_reduction import Focus
+from rke2_acceptance.operations.diagnosis.examination.shared_reduction import (
+    Focus,
+    find_recurring_pod_line,
+)
 from rke2_acceptance.operations.diagnosis.examination.steps import (
     Step,
     follow_error,
@@ -119,7 +123,7 @@ def examine_pod(reader: ObjectReader, name: str) -> Step | None:
         _examine_container(reader, pod, container, step)
     if not (step.is_conclusive or step.suspect):
         _examine_events(reader, pod, step)
-    if not (step.quotes or step.suspect or step.notes):
+    if not (step.quotes or step.recurring or step.suspect or step.notes):
         sources = "log and the events" if containers else "events"
         step.notes.append(f"the {sources} of {step.label} show no error")
     if _is_generated_component(pod) and _FLAG_ERROR.search(step.error_text):
@@ -128,6 +132,8 @@ def examine_pod(reader: ObjectReader, name: str) -> Step | None:
     step.is_in_use = is_chart_in_use(reader, step, pod.workload)
     if not step.suspect:
         step.leads += _list_leads(reader, pod, step)
+        if _is_waiting_for_setup(pod):
+            examine_other_node(reader, pod, step)
     if is_network_pod(pod) and _API_SERVICE.search(step.error_text):
         _suspect_missing_proxy(reader, pod, step)
     if not step.suspect:
@@ -149,7 +155,7 @@ def examine_ready_pod(reader: ObjectReader, name: str) -> Step | None:
     for container in reader.read_containers(pod)[:_MAX_CONTAINERS]:
         _quote_log(reader, pod, container, step, None)
     step.quotes = [quote for quote in step.quotes if quote.line.strength <= Strength.ERROR]
-    return step if step.quotes else None
+    return step if step.quotes or step.recurring else None
 
 
 def _defer_to_crashing_pod(reader: ObjectReader, pod: PodSummary, step: Step) -> None:
@@ -317,7 +323,13 @@ def _quote_log(
             "quoted, but may not be the reason"
         )
     step.max_quotes = min(max(step.max_quotes, len(lines)), _MAX_QUOTES)
-    step.add_quotes(f"{step.label} ({container.name})", lines[:_MAX_QUOTES], log.command)
+    source = f"{step.label} ({container.name})"
+    step.add_quotes(source, lines[:_MAX_QUOTES], log.command)
+    if all(line.strength >= Strength.HINT for line in lines):
+        recurring = find_recurring_pod_line(texts, focus)
+        quoted = {line.lines_from_end for line in lines}
+        new = [line for line in recurring if line.lines_from_end not in quoted]
+        step.add_recurring(source, new, log.command)
 
 
 @without_traceback
@@ -390,6 +402,11 @@ def _is_creating(pod: PodSummary) -> bool:
     return all(state and state.reason in CREATING_REASONS for state in states)
 
 
+def _is_waiting_for_setup(pod: PodSummary) -> bool:
+    """Return whether the pod is meant to run, and still lacks its volumes or its sandbox."""
+    return _is_creating(pod) and not (pod.ready or pod.finished or pod.deletion_due)
+
+
 def _is_current(event: Event, pod: PodSummary) -> bool:
     """Return whether the event is about a stage that the pod has not got past."""
     if pod.deletion_due:
@@ -407,7 +424,7 @@ def _is_current(event: Event, pod: PodSummary) -> bool:
 def _list_leads(reader: ObjectReader, pod: PodSummary, step: Step) -> Iterator[Subject]:
     """Yield what the pod depends on, as far as its errors point there."""
     text = step.error_text
-    is_creating = _is_creating(pod) and not (pod.ready or pod.finished or pod.deletion_due)
+    is_creating = _is_waiting_for_setup(pod)
     if is_creating and (not text or _VOLUME_ERROR.search(text)):
         yield from follow_volumes(reader, pod, text)
     cannot_connect = _CONNECTION_ERROR.search(text)

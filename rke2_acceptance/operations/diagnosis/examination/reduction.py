@@ -18,7 +18,7 @@ from rke2_acceptance.cluster.queries.known_causes import (
 )
 from rke2_acceptance.cluster.queries.log_lines import LogLevel, LogLine, parse_log_line
 from rke2_acceptance.cluster.queries.secrets import without_traceback
-from rke2_acceptance.common.messages.text import elide_error, elide_middle, sanitize
+from rke2_acceptance.common.messages.text import elide_around_error, elide_middle, sanitize
 from rke2_acceptance.records.applylog.redaction.redact import redact
 
 if TYPE_CHECKING:
@@ -88,6 +88,8 @@ class Strength(IntEnum):
     """An error may be unrelated or over, and is quoted only because there is no better one."""
     EFFECT = 7
     """The program has exited because something else did not answer, which shows no cause."""
+    RECURRING = 8
+    """A line that reports a failure is repeated, at whatever level, and no better one exists."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -172,7 +174,7 @@ def find_decisive_lines(
         now: The time on the node's clock.
         has_started: Whether RKE2 and its API server are up, so that nothing is waiting for them.
     """
-    journal, since = _select_attempts(parse_lines(Log.JOURNAL, logs.get(Log.JOURNAL, ())), now)
+    journal, since = select_since_start(parse_lines(Log.JOURNAL, logs.get(Log.JOURNAL, ())), now)
     _mark_last_error(journal)
     pointed_to = [
         log
@@ -227,7 +229,7 @@ def build_line(log: Log, parsed: LogLine, lines_from_end: int, at: float = 0.0) 
     return Line(log, at, level, lines_from_end, parsed.text, key)
 
 
-def _select_attempts(journal: list[Line], now: float) -> tuple[list[Line], float]:
+def select_since_start(journal: list[Line], now: float) -> tuple[list[Line], float]:
     """Return the journal's lines that still matter, and the time from which other logs matter.
 
     Those are the lines since the last good start, of the last attempt to start. While that attempt
@@ -274,7 +276,7 @@ def _has_got_further(current: list[Line], previous: list[Line]) -> bool:
         return True
     counts = Counter(
         line.shape
-        for line in _select_since_progress(current, 0.0)
+        for line in select_since_progress(current, 0.0)
         if line.shape not in earlier_shapes and not (line.is_noise or line.is_secondary)
         if _rate_unknown(line, is_notable=True)
     )
@@ -318,7 +320,7 @@ def _list_candidates(lines: list[Line], now: float, *, has_started: bool) -> Ite
         cause = find_cause(line, causes)
         reach = _CLEANUP_LINES if cause and cause.is_wrapper else EXIT_LINES
         near_exit.update(range(line.lines_from_end, line.lines_from_end + reach + 1))
-    current = _select_current(lines, now, last_exit)
+    current = select_current(lines, now, last_exit)
     for shape, line in dict(zip(shapes, lines, strict=True)).items():
         if line not in current:
             cause = find_cause(line, logged_once)
@@ -336,7 +338,7 @@ def _list_candidates(lines: list[Line], now: float, *, has_started: bool) -> Ite
     if not has_started:
         # An error that was repeated and then stopped is over. One that was logged once may not be.
         single = {line for shape, line in zip(shapes, lines, strict=True) if counts[shape] == 1}
-        for line in _select_since_progress(lines, now - 2 * RECENT_SECONDS):
+        for line in select_since_progress(lines, now - 2 * RECENT_SECONDS):
             if _is_hint(line, causes, is_current=line in current, is_single=line in single):
                 yield Candidate(line, Strength.HINT)
 
@@ -352,7 +354,7 @@ def _is_hint(line: Line, causes: list[KnownCause], *, is_current: bool, is_singl
     return line.level is LogLevel.ERROR and _rate_unknown(line, is_notable=True) is not None
 
 
-def _select_since_progress(lines: list[Line], since: float) -> list[Line]:
+def select_since_progress(lines: list[Line], since: float) -> list[Line]:
     """Return the lines of one log that follow both a time and the program's last progress."""
     progress = load_known_lines().progress[lines[0].log]
     later_lines = takewhile(lambda line: not progress.matches(line.key), reversed(lines))
@@ -386,10 +388,10 @@ def _can_apply(cause: KnownCause, lines: list[Line]) -> bool:
     return not any(cause.ended_by.matches(line.key) for line in later_lines)
 
 
-def _select_current(lines: list[Line], now: float, last_exit: float) -> set[Line]:
+def select_current(lines: list[Line], now: float, last_exit: float) -> set[Line]:
     """Return the lines of one log whose problems, if they report any, have not ended."""
     since = max(now - RECENT_SECONDS, lines[-1].at - _END_SECONDS)
-    current = set(_select_since_progress(lines, since))
+    current = set(select_since_progress(lines, since))
     if lines[0].log is Log.JOURNAL:
         # It has been cut to the attempts that matter, so a fatal line in it matters at any age.
         current.update(line for line in lines if line.level in _FATAL_LEVELS)
@@ -412,12 +414,15 @@ def find_cause(line: Line, causes: list[KnownCause]) -> KnownCause | None:
     return direct
 
 
+def is_unanswered(line: Line) -> bool:
+    """Return whether the line only says that something else is not up."""
+    return load_known_lines().waiting.matches(line.key) or bool(_BARE_TIMEOUT.match(line.key))
+
+
 def _rate_unknown(line: Line, *, is_notable: bool) -> Strength | None:
     """Return how well a line without a known cause explains the failure, if it does at all."""
-    known = load_known_lines()
-    is_lasting = known.lasting.matches(line.key)
-    is_unanswered = known.waiting.matches(line.key) or _BARE_TIMEOUT.match(line.key)
-    is_waiting = is_unanswered and not is_lasting
+    is_lasting = load_known_lines().lasting.matches(line.key)
+    is_waiting = is_unanswered(line) and not is_lasting
     if line.is_exit:
         return Strength.EFFECT if is_waiting else Strength.EXIT
     if is_waiting or not is_notable:
@@ -514,5 +519,5 @@ def format_quote(text: str) -> str:
     # A secret may be recognizable only with its escapes, or only without them.
     redacted = redact(_ESCAPED_QUOTE.sub('"', redact(text)))
     compact = _IDENTIFIER.sub("…", " ".join(redacted.split()))
-    printable = sanitize(elide_error(compact, MAX_QUOTE_LENGTH), 10 * MAX_QUOTE_LENGTH)
+    printable = sanitize(elide_around_error(compact, MAX_QUOTE_LENGTH), 10 * MAX_QUOTE_LENGTH)
     return elide_middle(printable, MAX_QUOTE_LENGTH)

@@ -10,7 +10,7 @@ from __future__ import annotations
 import re
 from collections import Counter
 from dataclasses import dataclass, replace
-from itertools import takewhile
+from itertools import dropwhile, takewhile
 from typing import TYPE_CHECKING, Final
 
 from rke2_acceptance.cluster.queries.known_causes import Log, load_known_lines
@@ -19,9 +19,11 @@ from rke2_acceptance.cluster.queries.secrets import without_traceback
 from rke2_acceptance.operations.diagnosis.examination.pod_reduction import (
     RECENT_LINES,
     drop_old_lines,
+    has_traces,
     is_error,
     parse_pod_lines,
     reduce_errors,
+    reduce_recurring,
 )
 from rke2_acceptance.operations.diagnosis.examination.reduction import (
     FAILURE_WORD,
@@ -137,19 +139,51 @@ def reduce_shared_log(
     texts: Sequence[str], focus: Focus
 ) -> tuple[list[DecisiveLine], list[DecisiveLine]]:
     """Return a running program's current errors about the subject, and those about itself."""
-    recent = drop_old_lines(texts)
-    lines = list(parse_pod_lines(recent))
+    recent = _parse_recent_lines(texts)
     about_subject = []
     about_program = []
-    for line in lines:
-        # A structured log names the object in a field that is not part of the line's text.
-        text = f"{recent[-line.lines_from_end].lower()} {line.key}"
+    for line, text in recent.items():
         if focus.is_about_subject(text):
             about_subject.append(line)
         elif focus.is_about_program(text):
             about_program.append(line)
     errors = list(filter(_reports_failure, _select_after(about_subject, _SUCCESS)))
-    return reduce_errors(errors), reduce_errors(_select_lasting_errors(about_program, lines))
+    return reduce_errors(errors), reduce_errors(_select_lasting_errors(about_program, list(recent)))
+
+
+@without_traceback
+def find_recurring_pod_line(texts: Sequence[str], focus: Focus) -> list[DecisiveLine]:
+    """Return the failure that a failed pod repeats most, unless it is about another tenant."""
+    recent = _parse_recent_lines(texts)
+    lines = [line for line, text in recent.items() if not focus.names_other_tenant(text)]
+    if has_traces(texts):
+        # Such a script also prints its input, in which a word like "error" means nothing.
+        lines = [line for line in lines if line.level is not None]
+    since_start = _select_after(lines, _STARTED)
+    current = {line for line in since_start if line.lines_from_end <= RECENT_LINES}
+    return reduce_recurring(lines, current)
+
+
+@without_traceback
+def find_recurring_shared_line(texts: Sequence[str], focus: Focus) -> list[DecisiveLine]:
+    """Return the failure that a running program repeats most about the subject, or about itself."""
+    recent = _parse_recent_lines(texts)
+    about_subject = [line for line, text in recent.items() if focus.is_about_subject(text)]
+    if chosen := reduce_recurring(about_subject, set(_select_after(about_subject, _SUCCESS))):
+        return chosen
+    about_program = [line for line, text in recent.items() if focus.is_about_program(text)]
+    since_progress = _select_after(_select_after(list(recent), _STARTED), _SUCCESS)
+    return reduce_recurring(about_program, set(since_progress[-RECENT_LINES:]))
+
+
+def _parse_recent_lines(texts: Sequence[str]) -> dict[Line, str]:
+    """Return the lines of the log's last minutes, each with all of its text in lower case."""
+    recent = drop_old_lines(texts)
+    # A structured log names the object in a field that is not part of the line's text.
+    return {
+        line: f"{recent[-line.lines_from_end].lower()} {line.key}"
+        for line in parse_pod_lines(recent)
+    }
 
 
 def _reports_failure(line: Line) -> bool:
@@ -221,7 +255,19 @@ def reduce_kernel_log(
 
     errors = [line for line in lines if not _CEPH_ROUTINE.search(line.key) and is_relevant(line)]
     reasons = [line for line in errors if not _CEPH_CONNECTION.search(line.key)]
-    return _keep_own_causes(reduce_errors(reasons or errors), "ceph-")
+    chosen = _keep_own_causes(reduce_errors(reasons or errors), "ceph-")
+    if not chosen or chosen[0].cause:
+        return chosen
+    # The kernel gives its reason first, and then the consequences.
+    first = _find_start_of_last_run(lines, set(reasons or errors))
+    (start,) = _keep_own_causes(reduce_errors([first]), "ceph-")
+    return [start, *(line for line in chosen if line.quote != start.quote)][: len(chosen)]
+
+
+def _find_start_of_last_run(lines: Sequence[Line], errors: Collection[Line]) -> Line:
+    """Return the first of the last errors that follow each other without another line between."""
+    from_last_error = dropwhile(lambda line: line not in errors, reversed(lines))
+    return list(takewhile(lambda line: line in errors, from_last_error))[-1]
 
 
 @without_traceback

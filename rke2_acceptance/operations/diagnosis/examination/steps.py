@@ -6,6 +6,7 @@ import re
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Final
 
+from rke2_acceptance.cluster.queries.known_causes import Log
 from rke2_acceptance.cluster.queries.kube.workloads import HELM_JOB_PREFIX, Job
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.operations.diagnosis.add_ons import ADD_ONS
@@ -55,7 +56,10 @@ class Step:
             or has only logged an error.
         quotes: Its decisive lines, best first.
         max_quotes: How many of them a card shows.
+        recurring: The failure that its logs repeat most. It is shown only if nothing better is,
+            and leads to no cause.
         notes: What else was observed, and what could not be read.
+        chain_notes: What a card says even if the chain goes on after this step.
         unread: Why shared logs were not read. A card says so even if the step is not in its chain.
         suspect: A cause that follows from its state, which outranks its quotes.
         fix: The repair for that cause.
@@ -76,7 +80,9 @@ class Step:
     has_failed: bool = True
     quotes: list[Quote] = field(default_factory=list)
     max_quotes: int = 2
+    recurring: Quote | None = None
     notes: list[str] = field(default_factory=list)
+    chain_notes: list[str] = field(default_factory=list)
     unread: list[str] = field(default_factory=list)
     suspect: str = ""
     fix: tuple[Fix, ...] = ()
@@ -102,6 +108,12 @@ class Step:
         return any(line.cause or line.strength <= Strength.ERROR for line in lines)
 
     @property
+    def has_logged_error(self) -> bool:
+        """Return whether it quotes a log's current error. An event often only reports a wait."""
+        lines = (quote.line for quote in self.quotes if quote.line.log is not Log.MESSAGE)
+        return any(line.strength <= Strength.ERROR for line in lines)
+
+    @property
     def error_text(self) -> str:
         """Return its best quotes in lower case."""
         best = self.quotes[:1] if self.is_conclusive else self.quotes[:2]
@@ -113,6 +125,13 @@ class Step:
             if not any(line.quote in quote.line.quote for quote in self.quotes):
                 self.quotes.append(Quote(source, line, command))
         self.quotes.sort(key=lambda quote: quote.line.strength)
+
+    def add_recurring(self, source: str, lines: Iterable[DecisiveLine], command: str) -> None:
+        """Keep the first recurring line that it gets, unless it has quoted that line already."""
+        for line in lines:
+            is_quoted = any(line.quote in quote.line.quote for quote in self.quotes)
+            if self.recurring is None and not is_quoted:
+                self.recurring = Quote(source, line, command)
 
     def add_reasons(self, reasons: Sequence[Quote]) -> None:
         """Add the lines of a lower layer that explain the best quote, and keep that quote too."""

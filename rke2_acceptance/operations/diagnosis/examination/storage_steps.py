@@ -160,15 +160,17 @@ def _quote_controller(
 def quote_registrar(reader: ObjectReader, pod: PodSummary, step: Step) -> None:
     """If the pod's kubelet does not know a driver, add the errors of that driver's registrar."""
     if match := _MISSING_DRIVER.search(step.error_text):
-        plugins = [
-            plugin
-            for plugin in _list_own_pods(reader, match[1])
-            if plugin.owner == "DaemonSet" and plugin.node == pod.node
-        ]
+        plugins = list_node_plugins(reader, match[1], pod.node)
         registration = Step("")
         quote_shared_logs(reader, registration, plugins, [], lambda name: "registrar" in name)
         step.add_reasons(registration.quotes[:1])
         step.unread += registration.unread
+
+
+def list_node_plugins(reader: ObjectReader, driver: str, node: str) -> list[PodSummary]:
+    """Return the driver's pods that mount the volumes of one node."""
+    pods = _list_own_pods(reader, driver)
+    return [pod for pod in pods if pod.owner == "DaemonSet" and pod.node == node]
 
 
 def _list_own_pods(reader: ObjectReader, driver: str) -> list[PodSummary]:

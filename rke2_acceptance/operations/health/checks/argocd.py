@@ -26,6 +26,7 @@ from rke2_acceptance.components.argocd.cli import (
     get_argocd_namespace,
     quote_error,
 )
+from rke2_acceptance.components.argocd.comparison_errors import advise_refresh
 from rke2_acceptance.operations.diagnosis.causes import API_CAUSE, ETCD_NOSPACE_CAUSE
 
 if TYPE_CHECKING:
@@ -154,12 +155,24 @@ def _check_application(ctx: HealthContext, application: Application) -> Iterator
     )
     for check in (_check_deletion, _check_conditions, _check_sync, _check_health):
         for finding in check(ctx, application):
+            # Argo CD does not store the health of each object in the Application.
+            is_unhealthy = finding.code == "H27.unhealthy"
+            show = _format_app_get(ctx.cluster, subject) if is_unhealthy else shlex.join(describe)
             yield finding.copy_with(
-                diagnose=(shlex.join(describe), *finding.diagnose),
+                diagnose=(show, *finding.diagnose),
                 cause=finding.cause or f"application {subject}",
                 symptom_of=workloads if check is _check_health else finding.symptom_of,
                 namespace="" if is_root else application.spec.destination.namespace,
             )
+
+
+def _format_app_get(cluster: Cluster, *arguments: str) -> str:
+    """Return the advice to run `argocd app get` with these arguments."""
+    # Only the runbook installs the `argocd` command on the admin host.
+    if cluster.has(Part.RUNBOOK_SITE):
+        return format_argocd_hint(cluster, "app", "get", *arguments)
+    command = shlex.join(("argocd", "app", "get", *arguments))
+    return f"Use Argo CD's web UI, or run `{command}` where you are logged in to Argo CD."
 
 
 def _describe_stale_status(ctx: HealthContext, application: Application) -> Finding | None:
@@ -219,6 +232,7 @@ def _check_conditions(ctx: HealthContext, application: Application) -> Iterator[
             repo_server = f"workload {_get_namespace(ctx.cluster, application)}/argocd-repo-server"
             cause = f"comparison with {application.spec.source.repo or subject}"
             finding = finding.copy_with(cause=cause, symptom_of=(repo_server,))
+            finding = advise_refresh(finding, _format_app_get(ctx.cluster, subject, "--refresh"))
         yield finding
 
 

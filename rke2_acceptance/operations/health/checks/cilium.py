@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from rke2_acceptance.cluster.inventory.parts import Cni, Part
 from rke2_acceptance.cluster.queries.context import Measurement, node_cause
+from rke2_acceptance.cluster.queries.finding_catalog import get_repair
 from rke2_acceptance.cluster.queries.findings import Finding, Fix, Level, Urgency
 from rke2_acceptance.cluster.queries.host.tcp import Ports
 from rke2_acceptance.cluster.queries.json_models import convert_json
@@ -33,7 +34,8 @@ from rke2_acceptance.components.cilium.health import (
     Endpoint,
     is_component_pod,
 )
-from rke2_acceptance.components.cilium.lan import HUBBLE_PORT
+from rke2_acceptance.components.cilium.lan import CHECK_NATIVE_ROUTES, HUBBLE_PORT
+from rke2_acceptance.components.cilium.node_addresses import describe_wrong_addresses
 from rke2_acceptance.components.cilium.release import parse_cilium_config
 from rke2_acceptance.components.cilium.status import (
     AGENT_DAEMONSET,
@@ -61,6 +63,9 @@ _OTHER_CNI: Final = re.compile(r"\b(canal|flannel|calico-node|weave-net|antrea-a
 
 _MAX_IDENTITIES: Final = 65_535
 _AGENTS_CAUSE: Final = f"workload kube-system/{AGENT_DAEMONSET}"
+_ALLOW_PROBES: Final = Fix(
+    "If a firewall is between the nodes, allow ICMP and TCP 4240.", Effect.HARMLESS
+)
 _EXPLAINED_BY: Final = (_AGENTS_CAUSE, API_CAUSE)
 _WAIVABLE_AS_CILIUM: Final = (("H25", "cilium"),)
 _NOT_A_TRANSITION: Final = re.compile(r"BackOff|Err|Invalid|OOMKilled")
@@ -79,6 +84,7 @@ def _check_network(ctx: HealthContext) -> Iterator[Finding]:
         return
     yield from _check_other_cni(ctx)
     yield from _check_pod_cidrs(ctx, nodes)
+    yield from _check_node_addresses(ctx, nodes)
     yield from _check_policy_enforcement(ctx)
     if ctx.cluster.is_api_only:
         return
@@ -136,6 +142,25 @@ def _check_pod_cidrs(ctx: HealthContext, nodes: Collection[str]) -> Iterator[Fin
                 message,
                 OPERATOR_LOGS,
                 subjects=[Subject(Kind.COMPONENT, "cilium-operator", node)],
+            )
+
+
+def _get_wrong_addresses(ctx: HealthContext) -> dict[str, str]:
+    """Return a message for each node whose CiliumNode has another address than its Node."""
+    return describe_wrong_addresses(get_objects(ctx, CiliumNodeObject), get_nodes(ctx).values())
+
+
+def _check_node_addresses(ctx: HealthContext, nodes: Collection[str]) -> Iterator[Finding]:
+    """Yield a warning for each of these nodes whose CiliumNode has another address."""
+    for node, message in _get_wrong_addresses(ctx).items():
+        if node in nodes:
+            yield _build_finding(
+                "node-address",
+                node,
+                message,
+                "kubectl get ciliumnodes",
+                level=Level.WARN,
+                urgency=Urgency.AT_RISK,
             )
 
 
@@ -204,8 +229,14 @@ def check_cilium(ctx: HealthContext) -> Iterator[Finding]:
         has_cli = ctx.applies(portion, Part.CILIUM_CLI, "H25.error", "H25.addresses")
         check_components = _check_status if has_cli else _check_controllers
         checks = [check_components, _check_identities, _check_pod_network, _check_network]
+    unreachable = set()
     for check in checks:
-        yield from ctx.isolate("cilium", check(ctx), symptom_of=_EXPLAINED_BY)
+        for finding in ctx.isolate("cilium", check(ctx), symptom_of=_EXPLAINED_BY):
+            if finding.code == "H25.pod-network":
+                unreachable.add(finding.where)
+            # The finding about an unreachable node already quotes its wrong address.
+            if finding.code != "H25.node-address" or finding.where not in unreachable:
+                yield finding
 
 
 def check_lost_events(ctx: HealthContext) -> Iterator[Finding]:
@@ -402,8 +433,11 @@ def _check_pod_network(ctx: HealthContext) -> Iterator[Finding]:
     ctx.record(Measurement("pod_network_unreachable_nodes", len(failed), maximum=0))
     # If an agent reaches no other node, the problem is most likely on the agent's own node.
     isolated = len(failed) == len(peers) > 1
+    addresses = value_or_unknown(lambda: _get_wrong_addresses(ctx)) if failed else {}
+    wrong_addresses = {} if isinstance(addresses, Unknown) else addresses
     for node, probe in failed.items():
         subject = health.local_node if isolated else node
+        mismatch = [wrong_addresses[subject]] if subject in wrong_addresses else []
         yield Finding(
             (
                 f"the pod network is down between {health.local_node} and "
@@ -412,27 +446,28 @@ def _check_pod_network(ctx: HealthContext) -> Iterator[Finding]:
             code="H25.pod-network",
             where=subject,
             urgency=Urgency.NODE_DOWN,
-            details=tuple(
-                f"{protocol} to {node}: {excerpt(error)}" for protocol, error in probe.failed
+            details=(
+                *mismatch,
+                *(f"{protocol} to {node}: {excerpt(error)}" for protocol, error in probe.failed),
             ),
             diagnose=(
                 "kubectl -n kube-system exec ds/cilium -c cilium-agent -- cilium-health status",
             ),
             fix=(
-                Fix("Allow ICMP and TCP 4240 between the nodes.", Effect.HARMLESS),
+                *([get_repair("H25.node-address")] if mismatch else ()),
+                _ALLOW_PROBES,
                 Fix(
-                    "also allow the tunnel (by default UDP 8472, or 6081 with Geneve).",
+                    "also allow the tunnel there (by default UDP 8472, or 6081 with Geneve).",
                     Effect.HARMLESS,
                     premise=Premise.TUNNEL,
                 ),
-                Fix(
-                    "check that each node has a route to the other nodes' pod ranges.",
-                    Effect.HARMLESS,
-                    premise=Premise.NATIVE_ROUTING,
-                ),
+                CHECK_NATIVE_ROUTES,
             ),
             symptom_of=(node_cause(subject),),
-            subjects=[Subject(Kind.NETWORK, subject)],
+            subjects=[
+                Subject(Kind.NETWORK, subject),
+                Subject(Kind.COMPONENT, "cilium-agent", subject),
+            ],
         )
 
 

@@ -61,6 +61,7 @@ if TYPE_CHECKING:
     from rke2_acceptance.operations.health.context import HealthContext
 
 _SIZE_CAUSE: Final = "etcd size"
+_MAINTENANCE: Final = (Effect.CHANGES_ETCD, Effect.CHANGES_ETCD_ITSELF)
 _COUNT_OBJECTS_COMMAND: Final = (
     "kubectl get --raw /metrics | grep -E '^apiserver_(storage|resource)_objects'"
     " | sort -gk2 | tail"
@@ -83,6 +84,7 @@ def check_quota(ctx: HealthContext) -> Iterator[Finding]:
     installation = ctx.query(Installation)
     is_full = any("NOSPACE" in error for member in members for error in member.errors)
     if is_full:
+        steps = list_reclaim_steps(installation, members, disarm=True)
         yield Finding(
             "etcd has a NOSPACE alarm and refuses all writes",
             code="H7.nospace",
@@ -90,7 +92,7 @@ def check_quota(ctx: HealthContext) -> Iterator[Finding]:
             urgency=Urgency.CLUSTER_DOWN,
             details=tuple(_describe_size(member) for member in members),
             diagnose=(_COUNT_OBJECTS_COMMAND,),
-            fix=map(Fix, list_reclaim_steps(installation, members, disarm=True)),
+            fix=[Fix(step, *_MAINTENANCE) for step in steps],
             cause=ETCD_NOSPACE_CAUSE,
             waivable_as=tuple(("H7", member.node) for member in members),
         )
@@ -99,7 +101,7 @@ def check_quota(ctx: HealthContext) -> Iterator[Finding]:
         for finding in _attach_causes(ctx, ctx.isolate(node.name, findings)):
             if finding.cause == _SIZE_CAUSE:
                 steps = list_reclaim_steps(installation, members, disarm=False)
-                yield finding.copy_with(fix=tuple(map(Fix, steps)))
+                yield finding.copy_with(fix=tuple(Fix(step, *_MAINTENANCE) for step in steps))
             else:
                 yield finding
 
@@ -283,7 +285,7 @@ def _describe_leftover(ctx: HealthContext, leftover: LeftoverMember, report: Fin
             "Only if its machine is gone for good, take a snapshot and remove the member.",
             f"{etcdctl} member remove {member.id:x}",
         )
-        fix += [Fix(step, Effect.CHANGES_ETCD, requires=MAY_DROP_MEMBER) for step in steps]
+        fix += [Fix(step, *_MAINTENANCE, requires=MAY_DROP_MEMBER) for step in steps]
     return Finding(
         f"etcd has an extra member, which {state}",
         code=report.code,

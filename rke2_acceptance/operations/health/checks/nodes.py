@@ -11,6 +11,7 @@ from rke2_acceptance.cluster.queries.kube.lists import get_first_page, get_nodes
 from rke2_acceptance.cluster.queries.kube.model import Reference
 from rke2_acceptance.cluster.queries.kube.nodes import STARTUP_TAINT, NodeLease, RegisteredNode
 from rke2_acceptance.cluster.queries.subjects import Kind, Subject
+from rke2_acceptance.common.findings.repairs import Effect
 from rke2_acceptance.common.messages.text import format_age
 from rke2_acceptance.components.nodes.kubelets import measure_age
 from rke2_acceptance.components.nodes.readiness import NOT_READY_TAINTS
@@ -142,7 +143,11 @@ def _check_taints(node: RegisteredNode) -> Iterator[Finding]:
             fix = Fix("Read the autoscaler's log, and look for pods that cannot be evicted.")
         elif taint.key in _OUT_OF_SERVICE_TAINTS:
             state = "is marked as shut down"
-            fix = Fix("Start the node, and remove the taint once its volumes have been detached.")
+            fix = Fix(
+                "Start the node, and remove the taint once its volumes have been detached.",
+                Effect.STARTS_RKE2,
+                Effect.CHANGES_ETCD,
+            )
         else:
             continue
         yield build_object_finding(

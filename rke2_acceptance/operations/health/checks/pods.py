@@ -4,17 +4,20 @@ from __future__ import annotations
 
 import re
 from datetime import timedelta
+from functools import partial
 from typing import TYPE_CHECKING, Any, Final
 
 from rke2_acceptance.cluster.queries.context import Measurement, node_cause
 from rke2_acceptance.cluster.queries.findings import Finding, Fix, Level, Urgency, declare_steps
 from rke2_acceptance.cluster.queries.kube.lists import get_nodes, get_objects, get_pods
 from rke2_acceptance.cluster.queries.kube.nodes import NodeLease
+from rke2_acceptance.cluster.queries.query import Observer
 from rke2_acceptance.cluster.queries.requests import HostCommand
 from rke2_acceptance.cluster.queries.results import require_success
 from rke2_acceptance.cluster.queries.subjects import Kind, Subject
 from rke2_acceptance.common.findings.repairs import Effect
 from rke2_acceptance.common.messages.text import format_age, format_count, format_first_names
+from rke2_acceptance.components.pods.restart_loops import RestartLoops, describe_loop, keeps_exiting
 from rke2_acceptance.operations.diagnosis import causes
 from rke2_acceptance.operations.diagnosis.causes import workload_cause
 from rke2_acceptance.operations.diagnosis.sandboxes import check_sandboxes, find_blocking_events
@@ -24,6 +27,7 @@ from rke2_acceptance.operations.health.boots import (
     Boots,
     count_restarts_by_restores,
     record_boots,
+    was_disruption_planned,
     was_restarted_by_roll,
 )
 from rke2_acceptance.operations.health.checks.resources import measure_growth_since_boot
@@ -43,8 +47,6 @@ _RKE2_STATIC_POD: Final = re.compile(
     r"kube-system/(etcd|kube-(apiserver|scheduler|proxy)|(kube|cloud)-controller-manager)-"
 )
 _ALL_RESTARTS: Final = "restarts:*"
-# The kubelet resets its back-off once a container has run for this long.
-_BACK_OFF_RESET: Final = timedelta(minutes=10)
 # A kubelet writes a pod's first status within seconds, before it mounts or pulls anything. This is
 # not `limits.transition`, which rolls and restores set to zero.
 _FIRST_STATUS_TIME: Final = timedelta(minutes=2)
@@ -133,6 +135,40 @@ def check_pods(ctx: HealthContext) -> Iterator[Finding]:
         kind = Kind.DELETION if pod.deletion_due else Kind.WORKLOAD
         fields["subjects"] = _list_subjects(pod, kind)
         yield _build_finding(code, pod, f"pod {pod.name} {message}", **fields)
+    failing = {pod.workload for pod, (code, _) in problems if code == "H17.crash-loop"}
+    yield from _check_ready_containers(ctx, (pod for pod in pods if pod.workload not in failing))
+
+
+def _check_ready_containers(ctx: HealthContext, pods: Iterable[PodSummary]) -> Iterator[Finding]:
+    """Warn about each Ready container that is in a restart loop. Those of a workload are merged."""
+    loops = RestartLoops(ctx.query(Observer), partial(was_disruption_planned, ctx))
+    ahead = ctx.cluster.clock_offset
+    for pod in pods:
+        if pod.deletion_due or pod.finished:
+            continue
+        for container in pod.containers:
+            last_exit = container.last_state.terminated
+            if not (container.ready and container.state.running and last_exit):
+                continue
+            restarts = container.restart_count
+            if loops.is_looping(pod.node, restarts, last_exit, ctx.now - ahead, ahead):
+                yield _build_finding(
+                    "H17.crash-loop",
+                    pod,
+                    describe_loop(container.name, pod.name, restarts, last_exit),
+                    level=Level.WARN,
+                    diagnose=(
+                        pod.kubectl("describe", "pod"),
+                        pod.format_logs_command(container, previous=True),
+                    ),
+                    subjects=_list_subjects(pod, Kind.RESTARTS),
+                    # Whoever has waived the restarts knows about this loop.
+                    waivable_as=(
+                        ("H17", str(pod)),
+                        ("H17.restarts", str(pod)),
+                        ("H17.restarts", pod.workload),
+                    ),
+                )
 
 
 def _find_ignored_pods(ctx: HealthContext) -> dict[str, list[PodSummary]]:
@@ -242,13 +278,9 @@ def _is_crash_looping(ctx: HealthContext, container: ContainerStatus) -> bool:
         return True
     # Between two back-offs, the container is briefly running or terminated.
     end = container.state.terminated or container.last_state.terminated
-    if container.ready or not (end and end.exit_code and end.started_at and end.finished_at):
+    if container.ready or not (end and end.exit_code):
         return False
-    return (
-        container.restart_count > ctx.limits.pod_restarts
-        and end.finished_at - end.started_at < _BACK_OFF_RESET
-        and ctx.now - end.finished_at < _BACK_OFF_RESET
-    )
+    return keeps_exiting(container.restart_count, end, ctx.limits.pod_restarts, ctx.now)
 
 
 def find_outside_causes(

@@ -29,7 +29,9 @@ if TYPE_CHECKING:
 UNREACHABLE_CAUSE: Final = "etcd unreachable"
 """etcd works, but the suite cannot query its members."""
 _DO_NOT_RESET: Final = Fix(
-    "Do not remove a member or reset the cluster while the others can be brought back."
+    "Do not remove a member or reset the cluster while the others can be brought back.",
+    # The advice relies on the starts before it, and so an open restore must withhold it too.
+    Effect.STARTS,
 )
 _RESTORE: Final = Fix(
     "If no server has intact data, see `rke2-acceptance restore --help`.",
@@ -110,7 +112,8 @@ def check_local_etcd(ctx: HealthContext, server: Node) -> Iterator[Finding]:
             fix=(
                 Fix(
                     "Start the other etcd servers, "
-                    "and check that they reach each other on port 2380."
+                    "and check that they reach each other on port 2380.",
+                    Effect.STARTS_SERVERS,
                 ),
                 _DO_NOT_RESET,
                 _KEEP_DATA_OR_RESTORE,
@@ -177,7 +180,9 @@ def _describe_lost_quorum(
     stopped = [outage.where for outage in outages if outage.code == "H10.stopped"]
     details = [f"etcd is still running on {', '.join(survivors)}"] if survivors else []
     diagnose = [command for outage in outages for command in outage.diagnose]
+    effect = Effect.STARTS_SERVERS
     if len(survivors) >= quorum:
+        effect = Effect.STARTS
         observed = "its members are running, but elect no leader"
         fix = "Check that the servers reach each other on port 2380, and that their disks work."
     elif stopped == silent:
@@ -198,7 +203,8 @@ def _describe_lost_quorum(
         details=details,
         diagnose=diagnose or [_format_peer_errors(survivors[0])],
         fix=(
-            Fix(f"{fix} {_DO_NOT_RESET}"),
+            Fix(fix, effect),
+            _DO_NOT_RESET,
             _KEEP_DATA_OR_RESTORE if is_majority_missing else _RESTORE,
         ),
         cause=causes.ETCD_QUORUM_CAUSE,

@@ -7,13 +7,12 @@ from typing import TYPE_CHECKING, Final
 
 from rke2_acceptance.cluster.inventory.access import Endpoint
 from rke2_acceptance.cluster.queries.findings import Finding, Fix, Urgency
-from rke2_acceptance.cluster.queries.requests import HostCommand
-from rke2_acceptance.cluster.queries.results import require_executed
-from rke2_acceptance.cluster.transport.adaptation import DATA_DIR
+from rke2_acceptance.cluster.queries.results import value_or_unknown
 from rke2_acceptance.common.findings.repairs import Effect
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.components.etcd.clusters import CHECK_THE_CLUSTER, MAY_DROP_MEMBER
 from rke2_acceptance.components.etcd.etcd import Etcd, MemberList, find_member_nodes
+from rke2_acceptance.components.etcd.start_hazards import ServerStarts
 from rke2_acceptance.components.nodes.installation import Installation
 from rke2_acceptance.operations.diagnosis import causes
 
@@ -23,7 +22,7 @@ if TYPE_CHECKING:
     from rke2_acceptance.cluster.inventory.cluster import Node
     from rke2_acceptance.operations.health.context import HealthContext
 
-_EFFECTS: Final = (Effect.STARTS, Effect.DELETES, Effect.CHANGES_ETCD)
+_EFFECTS: Final = (Effect.STARTS_RKE2, Effect.DELETES, Effect.CHANGES_ETCD)
 
 
 def describe_removed_servers(ctx: HealthContext, stopped: Sequence[str]) -> list[Finding]:
@@ -57,10 +56,8 @@ def describe_removed_servers(ctx: HealthContext, stopped: Sequence[str]) -> list
 
 
 def _has_database(ctx: HealthContext, node: Node) -> bool:
-    """Return whether the server has an etcd database."""
-    command = f"sudo -n test -d {DATA_DIR}/server/db/etcd/member/wal"
-    request = HostCommand(node.name, command, ctx.limits.command)
-    return require_executed(ctx.client.send([request])[request]).rc == 0
+    """Return whether the server is known to have an etcd database."""
+    return value_or_unknown(lambda: ctx.query(ServerStarts).has_database(node)) is True
 
 
 def _describe_rejoin(ctx: HealthContext, node: Node, member: Node) -> Finding:

@@ -224,7 +224,10 @@ def _check_longhorn_volumes(ctx: HealthContext) -> Iterator[Finding]:
         if status.robustness == "faulted":
             level = Level.FAIL
             cause = f"claim {claim}" if claim.name else ""
-            fix = "Bring back a node or disk with one of its replicas. Do not delete any replica."
+            fix = (
+                "Bring back a node or disk with one of its replicas. Do not delete any replica. "
+                "If all of them are gone for good, restore the volume from a Longhorn backup."
+            )
         else:
             # Rebuilding a large replica takes hours, and the volume works meanwhile.
             age = ctx.measure_duration(f"{volume} is degraded").total_seconds()

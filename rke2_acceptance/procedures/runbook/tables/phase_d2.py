@@ -338,7 +338,7 @@ BUILT_IN_GATES: tuple[Gate, ...] = (
         acceptable=True,
         keeps_history=False,
         covered_role=GateScope.WORKER,
-        symptom_of=symptoms.STATIC_POD,
+        symptom_of=(Cause.KUBE_PROXY.on(), *symptoms.STATIC_POD),
         on_existing_cluster={"stop": _GENERIC_STOP_PODS},
     ),
     Gate(

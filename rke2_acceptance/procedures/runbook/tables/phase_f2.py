@@ -56,11 +56,11 @@ GATES: tuple[Gate, ...] = (
         depends_on=("F2.enc-i",),
         attestable=True,
         extra_demands=(
-            "The files must be valid, F1 must have tested their monitors, the class's Secrets must "
-            "exist, Ceph must be able to decode the key and, with `names.rbd_host`, the pool must "
-            "be usable and every worker must reach every OSD host, because volumes would fail or "
-            "hang otherwise; the attestation must quote the clusterID and the pool, so that it "
-            "covers no others."
+            "The files must be valid, F1 must have tested their monitors, their class must be one "
+            "that F2.class passes, Ceph must be able to decode the key and, with `names.rbd_host`, "
+            "the pool must be usable and every worker must reach every OSD host, because volumes "
+            "would fail or hang otherwise; the attestation must quote the clusterID and the pool, "
+            "so that it covers no others."
         ),
         deviation=(
             "the settings are read on the workstation or on the bastion, whichever main is ahead; "

@@ -171,7 +171,8 @@ GATES: tuple[Gate, ...] = (
         ),
         extra_demands=(
             "The root Application or a self-healing child must manage a ConfigMap, because "
-            "editing another kind of object could destroy data."
+            "editing another kind of object could destroy data. A full sync of that Application "
+            "must do nothing but restore the edit, because any heal can be one."
         ),
         acceptable=True,
         keeps_history=False,

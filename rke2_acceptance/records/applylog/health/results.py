@@ -10,6 +10,7 @@ import msgspec
 from rke2_acceptance.cluster.inventory.access import OUT_OF_REACH, Reason
 from rke2_acceptance.cluster.inventory.health_checks import find_check
 from rke2_acceptance.cluster.queries.context import VALUES, Measurement
+from rke2_acceptance.cluster.queries.finding_catalog import list_repair_steps
 from rke2_acceptance.cluster.queries.findings import (
     HINT_TYPES,
     Finding,
@@ -22,6 +23,7 @@ from rke2_acceptance.cluster.queries.subjects import Subject  # noqa: TC001 - ms
 from rke2_acceptance.common.findings.verdicts import Verdict
 from rke2_acceptance.records.applylog.legacy_text import infer_reason_code
 from rke2_acceptance.records.applylog.record import dict_or_empty, list_or_empty
+from rke2_acceptance.records.applylog.step_effects import EFFECTS, serialize_effects
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
@@ -96,6 +98,8 @@ def serialize_finding(finding: Finding) -> dict[str, Any]:
         if key in _RequiredFields.__annotations__
         or getattr(finding, name) != getattr(Finding, name)
     }
+    if finding.fix:
+        fields[EFFECTS] = serialize_effects(list_repair_steps(finding))
     # A failure's subjects reach the examination with its exception, but a warning raises none.
     is_open_warning = finding.level is Level.WARN and not (finding.waived or finding.excused_by)
     if is_open_warning and finding.subjects:

@@ -49,8 +49,9 @@ from rke2_acceptance.records.applylog.redaction.suite_text import (
     is_suite_word,
 )
 from rke2_acceptance.records.applylog.redaction.urls import hide_url_passwords
+from rke2_acceptance.records.applylog.redaction.variables import VARIABLE_RULES
 
-_RULES = (*REPEATED_INPUT_RULES, *REDACTION_RULES)
+_RULES = (*REPEATED_INPUT_RULES, *VARIABLE_RULES, *REDACTION_RULES)
 _KEYWORDS = frozenset(keyword for rule in _RULES for keyword in rule.keywords)
 
 _MAX_PASSWORD_LENGTH = 256

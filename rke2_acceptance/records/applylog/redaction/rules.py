@@ -149,7 +149,7 @@ def build_prefix_rule(
 
 def _is_about_authorization(match: re.Match[str]) -> bool:
     """Return whether `authorization:` is followed by a sentence, and not by a header's value."""
-    if not _starts_like_sentence(match["value"]):
+    if not starts_like_sentence(match["value"]):
         return False
     # A token can be an ordinary word, but it is then the last one.
     return not match["scheme"] or bool(_NEXT_WORD.match(match.string, match.end()))
@@ -381,7 +381,7 @@ def is_sentence(text: str, value_start: int, hosts: Container[str] = ()) -> bool
 def _continues_sentence(subject: str, tokens: list[str]) -> bool:
     """Return whether the words after a colon go on with the sentence before it."""
     # Go joins the causes of an error with colons: `failed to get token: connection refused`.
-    if _ENDS_WITH_TOKEN_IN_PROSE.search(subject) and _starts_like_sentence(tokens[0]):
+    if _ENDS_WITH_TOKEN_IN_PROSE.search(subject) and starts_like_sentence(tokens[0]):
         return True
     # The API's error starts with the resource: `secret "default/csi": secrets "csi" not found`.
     if _API_ERROR_ABOUT_SECRET.match(" ".join(tokens[:4])):
@@ -394,7 +394,7 @@ def _continues_sentence(subject: str, tokens: list[str]) -> bool:
     return _is_ordinary_word(tokens[0]) and " " in opening and is_suite_phrase(opening)
 
 
-def _starts_like_sentence(first_word: str) -> bool:
+def starts_like_sentence(first_word: str) -> bool:
     """Return whether the word can begin the cause of an error, as `connection` or `401` can."""
     word = _END_OF_MESSAGE.sub("", first_word)
     return _is_ordinary_word(word) or bool(_ERROR_SOURCE.fullmatch(word))

@@ -158,6 +158,8 @@ def _check_record(gate: Gate, record: GateRecord, log: LogState) -> Iterator[str
         yield "its last run was interrupted or has not ended. Run the gate to its end first."
     if not was_measured(record):
         yield "its test was skipped, so it has no result. Run the gate first."
+    if gate.about_cluster and current.wiped_line:
+        yield "the cluster's data is gone. Start nothing, and see `rke2-acceptance status`."
     if gate.about_cluster and (record.identity is None or current.unidentified_line):
         yield "the cluster could not be identified. Run the gate again once a server responds."
     lacks_attestation = not _ATTESTATION_CODES.isdisjoint(get_finding_codes(record))

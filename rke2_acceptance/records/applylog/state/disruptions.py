@@ -1,22 +1,76 @@
-"""Tells from the log whether a drill, of this run or an earlier one, was disrupting a node."""
+"""Tells from the log whether a drill, a roll or a restore was disrupting a node."""
 
 from __future__ import annotations
 
+from dataclasses import dataclass
 from datetime import timedelta
 from typing import TYPE_CHECKING, Final
 
 from rke2_acceptance.cluster.queries import milestones
+from rke2_acceptance.procedures.rolls.events import EventType
 from rke2_acceptance.records.applylog.canonical_json import parse_timestamp
 from rke2_acceptance.records.applylog.record import LineKind
 
 if TYPE_CHECKING:
-    from collections.abc import Collection, Iterable
+    from collections.abc import Callable, Collection, Iterable
     from datetime import datetime
 
+    from rke2_acceptance.cluster.inventory.cluster import Cluster
+    from rke2_acceptance.procedures.rolls.state import Roll
     from rke2_acceptance.records.applylog.record import LogLine
+    from rke2_acceptance.records.applylog.state.log_state import LogState
 
 # Kubernetes truncates its times to seconds, and a node's clock is not known exactly.
 _MARGIN: Final = timedelta(seconds=2)
+_ENDS_OF_TURN: Final = frozenset({EventType.NODE_PASSED, EventType.NODE_FAILED})
+_ENDS_OF_ROLL: Final = frozenset({EventType.COMPLETED, EventType.ABANDONED})
+
+
+@dataclass(frozen=True, slots=True)
+class Disruptions:
+    """The planned disruptions in a cluster's log, which is read only when they are needed."""
+
+    read_log: Callable[[], LogState]
+    cluster: Cluster
+
+    def has_drill(self, node: str, moment: datetime) -> bool:
+        """Return whether a drill was affecting the node at that time of the workstation."""
+        servers = [server.name for server in self.cluster.control_planes]
+        return was_disrupted(self.read_log().lines, node, moment, servers)
+
+    def has_any(self, node: str, moment: datetime) -> bool:
+        """Return whether a drill, a roll or a restore was affecting the node at that time."""
+        log = self.read_log()
+        rolls = (roll for _, roll in log.rolls.list_opened())
+        return (
+            self.has_drill(node, moment)
+            or any(was_disrupted_by_roll(roll, node, moment, self.cluster) for roll in rolls)
+            or any(
+                restore.first_seen <= moment <= (restore.ended_at or moment)
+                for restore in log.restores.by_id.values()
+                if restore.has_restarted_containers
+            )
+        )
+
+
+def was_disrupted_by_roll(roll: Roll, node: str, moment: datetime, cluster: Cluster) -> bool:
+    """Return whether the roll was changing the node, or any server, at that moment.
+
+    A reservation that is left open explains nothing after `limits.roll_node`.
+    """
+    relevant = {node, *(server.name for server in cluster.control_planes)}
+    reserved_at: dict[str | None, datetime] = {}
+    for event in roll.events:
+        if event.type is EventType.RESERVED:
+            if event.node in relevant and event.occurred_at - _MARGIN <= moment:
+                reserved_at[event.node] = event.occurred_at
+        elif event.occurred_at + _MARGIN < moment:
+            if event.type in _ENDS_OF_ROLL:
+                return False
+            if event.type in _ENDS_OF_TURN:
+                reserved_at.pop(event.node, None)
+    longest = timedelta(seconds=cluster.limits.roll_node)
+    return any(moment - start <= longest for start in reserved_at.values())
 
 
 def was_disrupted(

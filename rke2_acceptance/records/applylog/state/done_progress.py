@@ -13,7 +13,11 @@ from rke2_acceptance.procedures.model.procedure import TaskGraph
 from rke2_acceptance.records.applylog.describe import NOT_STATED, Attestation
 from rke2_acceptance.records.applylog.escaping import to_single_line
 from rke2_acceptance.records.applylog.record import GateRecord
-from rke2_acceptance.records.applylog.state.gate_status import EDITED_NOTES, StatusEvaluator
+from rke2_acceptance.records.applylog.state.gate_status import (
+    EDITED_NOTES,
+    GateStatus,
+    StatusEvaluator,
+)
 from rke2_acceptance.records.applylog.state.log_view import LogView
 from rke2_acceptance.records.applylog.state.newly_applicable import is_newly_applicable
 from rke2_acceptance.records.applylog.state.refusals import list_open_refusals
@@ -153,8 +157,11 @@ def compute_done_progress(log: LogView) -> DoneProgress:
     for record in evaluator.list_left_out_failures():
         note = f"left out since: {graph.left_out[record.gate]}"
         by_gate.setdefault(record.gate, []).append(GateEvidence(record.key, record, note=note))
+    restore = None if log.current.wiped_line else log.restores.find_restored_snapshot()
+    if restore:
+        by_gate |= _count_checks_after_restore(statuses, restore, graph)
     items = tuple(_evaluate_criterion(row, by_gate, graph) for row in graph.procedure.done_criteria)
-    if not log.current.wiped_line and (restore := log.restores.find_restored_snapshot()):
+    if restore:
         items = tuple(_count_restore(item, restore) for item in items)
     # These gates were evidence only for a row that the restore has met in their place.
     replaced = {gate for item in items if item.is_met_by_restore for gate in item.criterion.gates}
@@ -220,10 +227,35 @@ def _count_restore(item: CriterionResult, restore: LoggedRestore) -> CriterionRe
     is_measured = item.state is CriterionState.MET and not is_attested
     if is_measured or has_failed_since or not item.criterion.is_met_by_restore:
         return item
-    date = f"{restore.ended_at or restore.last_seen:%Y-%m-%d %H:%M}Z"
-    note = f"proved by the gated restore {to_single_line(restore.attempt.id)} on {date}"
-    criterion = replace(item.criterion, note=note)
+    criterion = replace(item.criterion, note=_describe_restore(restore))
     return CriterionResult(criterion, CriterionState.MET, (), is_met_by_restore=True)
+
+
+def _count_checks_after_restore(
+    statuses: Sequence[GateStatus], restore: LoggedRestore, graph: TaskGraph
+) -> dict[str, list[GateEvidence]]:
+    """Return evidence for the read-only checks after a restore test that was not done.
+
+    They can never run, and a gated restore has checked the same before it ended.
+    """
+    proof = _describe_restore(restore)
+    return {
+        status.gate.id: [
+            GateEvidence(status.key, status.record, is_satisfied=True, later_proof=proof)
+        ]
+        for status in statuses
+        if graph.rules.restore_gate in status.gate.depends_on
+        and not (status.gate.drill or status.gate.is_declared)
+        and status.record
+        and status.record.adopted
+        and status.record.verdict is Verdict.DEFERRED
+    }
+
+
+def _describe_restore(restore: LoggedRestore) -> str:
+    """Return the words that cite a gated restore as evidence."""
+    date = f"{restore.ended_at or restore.last_seen:%Y-%m-%d %H:%M}Z"
+    return f"proved by the gated restore {to_single_line(restore.attempt.id)} on {date}"
 
 
 def _evaluate_criterion(

@@ -176,10 +176,9 @@ class UnfinishedDrill:
 
     @property
     def made_changes(self) -> bool:
-        """Return whether the drill may have changed anything besides taking the lock."""
-        return any(
-            step != milestones.LOCKING for step in self._list_field_values("step", state="sending")
-        )
+        """Return whether the drill may have changed anything besides its preparations."""
+        sent = self._list_field_values("step", state="sending")
+        return any(str(step) not in milestones.PREPARATIONS for step in sent)
 
     @property
     def has_raised_alarm(self) -> bool:

@@ -14,7 +14,6 @@ from typing import Final
 from rke2_acceptance.cluster.queries.finding_codes import FindingCode
 from rke2_acceptance.common.findings.verdicts import Verdict
 from rke2_acceptance.common.messages.text import format_first_names
-from rke2_acceptance.common.workstation.installation import COMMAND
 from rke2_acceptance.procedures import gates
 from rke2_acceptance.procedures.gates import Gate
 from rke2_acceptance.procedures.model.gate import Step
@@ -253,9 +252,24 @@ class StatusEvaluator:
         if not (record and status.counts_as_done and record.verdict is Verdict.PASS):
             return None
         observed = self._rules.describe_proof(record.facts)
-        if not observed or (record.seq or 0) < (adopted.seq or 0):
+        if not observed or (record.seq or 0) < self._get_earliest_proof_seq(adopted):
             return None
         return f"proved by {drill} on {record.started:%Y-%m-%d %H:%M}Z: {observed}"
+
+    def _get_earliest_proof_seq(self, adopted: GateRecord) -> int:
+        """Return the line after which a drill must have passed in order to prove an adopted one.
+
+        A repeated adoption only corrects the statement, so a pass since the first one still counts,
+        unless etcd has been restored since. A restore after the latest adoption ends no proof, just
+        as it ends no PASS of a drill that cannot be repeated.
+        """
+        records = self._historical
+        latest = adopted.seq or 0
+        first = records.adoption_seqs.get(adopted.key, latest)
+        restores = [
+            line.seq for line in (records.restore_line, records.manual_restore_line) if line
+        ]
+        return min(latest, max([first, *restores]))
 
     def list_pin_failures(self, keys: Sequence[str]) -> list[str]:
         """Return the gates among or before these that failed only because of a pinned version.
@@ -397,7 +411,7 @@ class StatusEvaluator:
         if verdict.satisfies_dependents and (reason := self._explain_lost_cluster(gate, record)):
             return reason
         if verdict is Verdict.DEFERRED and record.identity is None and self._current.identity:
-            return f"due now, the cluster exists: {COMMAND.gates} --gate={gate.id}"
+            return "due now, because the cluster exists"
         if verdict is Verdict.DEFERRED:
             return self._rules.explain_deferral_ended(gate, partial(self._get_later_facts, record))
         return self._explain_other_plan(gate, verdict)
@@ -406,7 +420,9 @@ class StatusEvaluator:
         """Return a reason if a later run has not found the cluster that the record is about."""
         wiped = self._current.wiped_line
         line = wiped if self._for_reports else self._current.unidentified_line
-        if not (line and gate.about_cluster and (record.seq or 0) < line.seq):
+        # A new cluster will inherit none of the checks that were made for the wiped one.
+        was_for_it = self._for_reports and (record.seq or 0) <= self._current.last_identified_seq
+        if not (line and (gate.about_cluster or was_for_it) and (record.seq or 0) < line.seq):
             return None
         problem = "found no server with a CA" if line is wiped else "could not identify the cluster"
         return f"does not count: the run of {_format_line_time(line)} {problem}"

@@ -6,6 +6,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Final
 
+from rke2_acceptance.common.findings.verdicts import Verdict
 from rke2_acceptance.procedures import gates
 from rke2_acceptance.procedures.model.gate import Step
 from rke2_acceptance.procedures.model.procedure import TaskGraph
@@ -69,6 +70,19 @@ def parse_check_record(line: LogLine) -> GateRecord | None:
     No gate depends on such a check.
     """
     return parse_gate_record(line, LineKind.CHECK)
+
+
+def list_gate_records(lines: Iterable[LogLine], gate_id: str) -> list[GateRecord]:
+    """Return the gate's records, oldest first, without the attestations that were withdrawn."""
+    gate_lines = (line for line in lines if line.fields.get("gate") == gate_id)
+    records = list(filter(None, map(parse_gate_record, gate_lines)))
+    withdrawn_at = {record.key: record.seq or 0 for record in records if record.is_withdrawal}
+    return [
+        record
+        for record in records
+        if record.verdict is not Verdict.ATTESTED
+        or (record.seq or 0) > withdrawn_at.get(record.key, 0)
+    ]
 
 
 def group_by_run(lines: Iterable[LogLine]) -> list[LoggedRun]:

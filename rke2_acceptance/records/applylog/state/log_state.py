@@ -11,7 +11,12 @@ from itertools import takewhile
 from operator import attrgetter
 from typing import TYPE_CHECKING, Self
 
-from rke2_acceptance.cluster.queries.milestones import BEGIN, INSPECTED_AFTERWARDS, LOCKING
+from rke2_acceptance.cluster.queries.milestones import (
+    BEGIN,
+    INSPECTED_AFTERWARDS,
+    LOCKING,
+    PREPARATIONS,
+)
 from rke2_acceptance.common.findings.verdicts import Verdict
 from rke2_acceptance.procedures import gates
 from rke2_acceptance.procedures.model.gate import GateScope
@@ -161,7 +166,8 @@ def _ended_cleanly(steps: list[LogLine]) -> bool:
     """
     sent = [line.fields for line in steps if line.fields.get("state") == SENDING]
     locked = {str(fields.get("gate")) for fields in sent if fields.get("step") == LOCKING}
-    if locked - {str(fields.get("gate")) for fields in sent if fields.get("step") != LOCKING}:
+    changes = (fields for fields in sent if str(fields.get("step")) not in PREPARATIONS)
+    if locked - {str(fields.get("gate")) for fields in changes}:
         return False
     all_from_this_run = all(line.fields.get("of", line.run) == line.run for line in steps)
     return all_from_this_run and all(

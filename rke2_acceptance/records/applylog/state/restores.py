@@ -168,6 +168,11 @@ class LoggedRestore:
             return None
         return min((times["stopping"] for times in servers if "stopping" in times), default=None)
 
+    @property
+    def has_restarted_containers(self) -> bool:
+        """Return whether it has stopped or reset a server, and so has disrupted the cluster."""
+        return self.has_reset or self.stopped_at is not None
+
     def end(self, state: RestoreState, at: datetime) -> None:
         """Record how the restore has ended, unless that is known already."""
         if self.state in {"open", "ended"}:

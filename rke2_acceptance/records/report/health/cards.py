@@ -16,13 +16,17 @@ from rke2_acceptance.records.applylog.explanations import get_explanations
 from rke2_acceptance.records.applylog.health.results import get_findings
 from rke2_acceptance.records.applylog.network import SUSPECTED
 from rke2_acceptance.records.applylog.record import list_or_empty
-from rke2_acceptance.records.report import advice
-from rke2_acceptance.records.report.advice import add_target_options
 from rke2_acceptance.records.report.cards import FAILING_VERDICTS, Card, CardStatus
 from rke2_acceptance.records.report.explanations import explain_health_rows
 from rke2_acceptance.records.report.findings import unique_nonempty
 from rke2_acceptance.records.report.problems import Problem, group_by_cause
 from rke2_acceptance.records.report.related_warnings import format_warnings_about
+from rke2_acceptance.records.report.stored_repairs import list_stored_steps
+from rke2_acceptance.records.standing.commands import (
+    add_target_options,
+    get_last_target_options,
+    make_command_formatter,
+)
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Sequence
@@ -46,14 +50,20 @@ def has_health_cards(record: GateRecord) -> bool:
     return record.verdict.value in levels if record.verdict in FAILING_VERDICTS else bool(levels)
 
 
-def build_health_cards(records: Sequence[GateRecord], log: LogState) -> list[Card]:
-    """Return a card for each cause, warnings included, most urgent first."""
+def build_health_cards(
+    records: Sequence[GateRecord], log: LogState, *, is_stored: bool = False
+) -> list[Card]:
+    """Return a card for each cause, warnings included, most urgent first.
+
+    With `is_stored`, the records are from `hide_stored_steps`, and the catalogue's repairs are
+    hidden in the same way.
+    """
     by_check = {record.gate: record for record in records if has_health_cards(record)}
     findings = [finding for record in by_check.values() for finding in get_findings(record)]
     modes = {False, *(record.is_api_only for record in by_check.values())}
-    formatters = {mode: advice.make_command_formatter(log, api_only=mode) for mode in modes}
+    formatters = {mode: make_command_formatter(log, api_only=mode) for mode in modes}
     targets = {
-        mode: advice.get_last_target_options(log, api_only=mode, with_faults=True) for mode in modes
+        mode: get_last_target_options(log, api_only=mode, with_faults=True) for mode in modes
     }
     explanations = get_explanations(by_check.values())
     problems = group_by_cause(findings, explanations)
@@ -65,7 +75,7 @@ def build_health_cards(records: Sequence[GateRecord], log: LogState) -> list[Car
         )
         record = by_check.get(main.check)
         api_only = record is not None and record.is_api_only
-        rows = _build_rows(problem, checks)
+        rows = _build_rows(problem, checks, is_stored=is_stored)
         rows = explain_health_rows(rows, [*problem.findings, *problem.symptoms], by_check.values())
         rows["warnings"] = _list_related_warnings(problem, problems, explanations)
         since = min(filter(None, (finding.since for finding in problem.findings)), default="")
@@ -145,7 +155,9 @@ def _select_checks(checks: Sequence[str]) -> list[str]:
     return ["-m", "health", *selection, *custom]
 
 
-def _build_rows(problem: Problem, checks: Sequence[str]) -> dict[str, list[str]]:
+def _build_rows(
+    problem: Problem, checks: Sequence[str], *, is_stored: bool = False
+) -> dict[str, list[str]]:
     """Return the lines that describe a health problem, grouped by their label."""
     main = problem.main
     everything = [*problem.findings, *problem.symptoms]
@@ -167,12 +179,13 @@ def _build_rows(problem: Problem, checks: Sequence[str]) -> dict[str, list[str]]
     # The kubelet's message about a crash loop never says why the container crashes.
     details = [line for line in main.details if "CrashLoopBackOff back-off" not in line]
     observed = _merge_equal_errors(line for line in details if line not in suspected)
+    steps = list_stored_steps(main) if is_stored else list_shown_repair_steps(main)
     return {
         "observed": [*observed, *_summarize(others, main)],
         "suspect": [line.removeprefix(SUSPECTED) for line in suspected],
         "effects": effects,
         "diagnose": [] if main.waived else list(main.diagnose),
-        "fix": [] if main.waived else list(list_shown_repair_steps(main)),
+        "fix": [] if main.waived else list(steps),
     }
 
 

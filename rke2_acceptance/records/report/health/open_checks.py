@@ -10,7 +10,7 @@ from rke2_acceptance.records.applylog.state.log_state import LogState
 from rke2_acceptance.records.applylog.state.valid_records import get_line_identity
 from rke2_acceptance.records.report.cards import FAILING_VERDICTS
 from rke2_acceptance.records.report.left_out import explain_left_out_check
-from rke2_acceptance.records.report.open_items import OpenItem
+from rke2_acceptance.records.standing.open_items import OpenItem
 
 
 def list_open_items(log: LogState) -> Iterator[OpenItem]:

@@ -11,8 +11,8 @@ from rke2_acceptance.common.messages.text import format_count, format_first_name
 from rke2_acceptance.common.workstation.installation import COMMAND_NAME
 from rke2_acceptance.records.applylog.escaping import to_single_line
 from rke2_acceptance.records.applylog.health.results import VERSIONS
-from rke2_acceptance.records.report.advice import parse_target_options
 from rke2_acceptance.records.report.findings import as_list
+from rke2_acceptance.records.standing.commands import parse_target_options
 
 if TYPE_CHECKING:
     from collections.abc import Iterable

@@ -1,6 +1,6 @@
 """What is open and who has decided what, for the summary at the top of the log's page."""
 
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from datetime import datetime
 from typing import TYPE_CHECKING, Final
@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Final
 from rke2_acceptance.cluster.queries.context import WARNINGS
 from rke2_acceptance.common.findings.verdicts import Verdict
 from rke2_acceptance.common.messages.text import format_count, format_first_names
+from rke2_acceptance.procedures.gates import get_rules
 from rke2_acceptance.procedures.model.procedure import TaskGraph
 from rke2_acceptance.records.applylog.canonical_json import parse_timestamp
 from rke2_acceptance.records.applylog.describe import (
@@ -19,9 +20,10 @@ from rke2_acceptance.records.applylog.holder import ADVICE_FIELD
 from rke2_acceptance.records.applylog.record import ACCEPTED_FIELD, GateRecord, LineKind, parse_utc
 from rke2_acceptance.records.applylog.restore import NORMAL_START_OF
 from rke2_acceptance.records.applylog.state.log_state import LogState
+from rke2_acceptance.records.report.cards import Card
 from rke2_acceptance.records.report.findings import as_list
 from rke2_acceptance.records.report.pages.sections import RunHistory
-from rke2_acceptance.records.report.standing import Standing
+from rke2_acceptance.records.standing.decision import Standing
 
 if TYPE_CHECKING:
     from rke2_acceptance.procedures.model.gate import Step
@@ -63,10 +65,12 @@ class Decision:
         return subjects
 
 
-def describe_missing_evidence(standing: Standing, graph: TaskGraph) -> Iterator[str]:
+def describe_missing_evidence(
+    standing: Standing, cards: Iterable[Card], graph: TaskGraph
+) -> Iterator[str]:
     """Yield a sentence for each reason why gates without a card are not done."""
     done = standing.progress
-    shown_keys = {record.key for card in standing.cards for record in card.records}
+    shown_keys = {record.key for card in cards for record in card.records}
     by_reason: dict[str, list[str]] = {}
     accepted = [proof for proof in done.unsatisfied if proof.record and proof.record.acceptance]
     for proof in (*accepted, *done.unsatisfied):
@@ -81,13 +85,40 @@ def describe_missing_evidence(standing: Standing, graph: TaskGraph) -> Iterator[
         yield f"{format_first_names(list(dict.fromkeys(gate_ids)), _MAX_NAMED_GATES)}: {reason}."
 
 
-def group_warnings(records: Iterable[GateRecord]) -> dict[str, list[str]]:
-    """Return each warning of these results, with the gates and checks that have it."""
+def group_warnings(
+    records: Sequence[GateRecord], history: Mapping[str, Sequence[GateRecord]]
+) -> dict[str, list[str]]:
+    """Return each warning that is not settled yet, with the gates and checks that have it.
+
+    `history` has every record of each key, oldest first.
+    """
+    passes = {record.gate: record for record in records if record.verdict is Verdict.PASS}
     gates_by_warning: dict[str, dict[str, None]] = {}
     for record in records:
-        for warning in as_list(record.facts.get(WARNINGS)):
-            gates_by_warning.setdefault(str(warning), {})[record.gate] = None
+        for warning in _list_warnings(record):
+            if not _is_settled(warning, record, passes, history):
+                gates_by_warning.setdefault(warning, {})[record.gate] = None
     return {warning: list(gate_ids) for warning, gate_ids in gates_by_warning.items()}
+
+
+def _list_warnings(record: GateRecord) -> list[str]:
+    """Return the texts of the record's warnings."""
+    return list(map(str, as_list(record.facts.get(WARNINGS))))
+
+
+def _is_settled(
+    warning: str,
+    record: GateRecord,
+    passes: Mapping[str, GateRecord],
+    history: Mapping[str, Sequence[GateRecord]],
+) -> bool:
+    """Return whether a gate that the warning waits for has passed since it first appeared."""
+    settling_ids = get_rules(record.gate).settling_gates.get(record.gate, ())
+    if not (passed_ids := passes.keys() & settling_ids & set(warning.split())):
+        return False
+    earlier = history.get(record.key, ())
+    first = next((other for other in earlier if warning in _list_warnings(other)), record)
+    return any((passes[gate_id].seq or 0) > (first.seq or 0) for gate_id in passed_ids)
 
 
 def group_run_deviations(log: LogState) -> dict[str, list[str]]:
@@ -121,16 +152,19 @@ def list_decisions(log: LogState, past: RunHistory) -> list[Decision]:
 
 
 def _list_gate_decisions(record: GateRecord, past: RunHistory) -> Iterator[Decision]:
-    """Yield who has accepted, attested or authorized the record."""
+    """Yield who has accepted, attested or authorized the record, or withdrawn an attestation."""
     records = [record]
     if acceptance := record.acceptance:
         action = f"accepted the {acceptance.verdict} of"
         yield Decision(acceptance.name, action, [acceptance.at], records, acceptance.reason)
+    if withdrawal := Attestation.from_withdrawal(record):
+        times = [parse_utc(withdrawal.at) or record.started]
+        action = "withdrew the attestation of"
+        yield Decision(withdrawal.name, action, times, records, withdrawal.text)
     attestation = Attestation.from_facts(record.facts)
     if attestation and ATTESTATION_FACT in record.facts:
         times = [parse_utc(attestation.at) or record.started]
-        # One statement covers a whole adoption. The others are quoted in their own section.
-        reason = omit_unstated_details(attestation.text) if record.adopted else ""
+        reason = omit_unstated_details(attestation.text) if record.adopted else attestation.text
         yield Decision(attestation.name, "attested", times, records, reason)
     elif record.verdict is not Verdict.DEFERRED and (name := past.find_authorizer(record)):
         yield Decision(name, "authorized", [record.started], records)

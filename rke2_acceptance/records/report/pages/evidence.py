@@ -15,8 +15,9 @@ from rke2_acceptance.records.applylog.describe import (
 )
 from rke2_acceptance.records.applylog.escaping import escape_invisible
 from rke2_acceptance.records.applylog.explanations import CAUSES, EXPLANATIONS
+from rke2_acceptance.records.applylog.findings import get_record_findings
 from rke2_acceptance.records.report.cards import FAILING_VERDICTS
-from rke2_acceptance.records.report.findings import as_list, get_record_findings
+from rke2_acceptance.records.report.findings import as_list
 from rke2_acceptance.records.report.run_summary import get_nested
 
 if TYPE_CHECKING:

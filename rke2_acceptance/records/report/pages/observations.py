@@ -13,10 +13,12 @@ from rke2_acceptance.records.applylog.describe import (
     Attestation,
     format_result_status,
     format_value,
+    omit_effects,
 )
+from rke2_acceptance.records.applylog.findings import get_record_findings
 from rke2_acceptance.records.applylog.health.results import LEFT_OUT_CODES
 from rke2_acceptance.records.report.cards import FAILING_VERDICTS
-from rke2_acceptance.records.report.findings import get_record_findings, unique_nonempty
+from rke2_acceptance.records.report.findings import unique_nonempty
 from rke2_acceptance.records.report.pages.evidence import partition_evidence
 from rke2_acceptance.records.report.pages.fact_sentences import describe_coverage, describe_facts
 from rke2_acceptance.records.report.pages.sections import DRILL_FACTS
@@ -59,7 +61,8 @@ def list_observed(record: GateRecord) -> list[str]:
 
 def _describe_pass(record: GateRecord) -> list[str]:
     """Return the warnings, then the gate's own sentences or else its facts or its responses."""
-    facts = {name: value for name, value in record.facts.items() if name not in _DETAIL_FACTS}
+    shown = omit_effects(record.facts)
+    facts = {name: value for name, value in shown.items() if name not in _DETAIL_FACTS}
     warnings = facts.pop("remarks", None)
     outage = format_api_outage(record.facts)
     sentences = _get_sentences(record) or list(describe_facts(facts))

@@ -13,9 +13,10 @@ from rke2_acceptance.common.findings.verdicts import Verdict
 from rke2_acceptance.procedures import gates
 from rke2_acceptance.records.applylog.canonical_json import parse_timestamp
 from rke2_acceptance.records.applylog.describe import Attestation, format_authorization, format_utc
+from rke2_acceptance.records.applylog.findings import get_record_findings
 from rke2_acceptance.records.applylog.record import LineKind
 from rke2_acceptance.records.report.cards import FAILING_VERDICTS, CardStatus
-from rke2_acceptance.records.report.findings import as_list, get_record_findings
+from rke2_acceptance.records.report.findings import as_list
 from rke2_acceptance.records.report.run_summary import (
     format_api_outage,
     get_nested,
@@ -364,11 +365,15 @@ class RunHistory:
         )
 
     def list_attestations(self) -> tuple[list[GateRecord], list[GateRecord]]:
-        """Return the latest attestation of each gate, and separately the distinct earlier ones."""
+        """Return each gate's latest attestation or withdrawal, and the distinct earlier ones."""
         distinct = {
-            (record.key, Attestation.from_facts(record.facts)): record
+            (
+                record.key,
+                Attestation.from_facts(record.facts),
+                Attestation.from_withdrawal(record),
+            ): record
             for record in reversed(self._all_records)
-            if record.verdict is Verdict.ATTESTED
+            if record.verdict is Verdict.ATTESTED or record.is_withdrawal
         }
         return _split_latest_and_earlier(
             sorted(distinct.values(), key=lambda record: record.seq or 0)

@@ -21,20 +21,20 @@ from rke2_acceptance.records.applylog import anchors, describe
 from rke2_acceptance.records.applylog.backup import get_snapshot_summary
 from rke2_acceptance.records.applylog.canonical_json import parse_timestamp
 from rke2_acceptance.records.applylog.escaping import escape_invisible
+from rke2_acceptance.records.applylog.findings import format_finding_headline, get_record_findings
 from rke2_acceptance.records.applylog.record import parse_name_set
 from rke2_acceptance.records.applylog.state import drills, history
 from rke2_acceptance.records.applylog.state.log_state import MAX_RECENT_LINES
 from rke2_acceptance.records.report import network, preflight, restore_summary, run_summary
-from rke2_acceptance.records.report.advice import is_suite_command
 from rke2_acceptance.records.report.backup import describe_snapshot
 from rke2_acceptance.records.report.cards import FAILING_VERDICTS, CardStatus, format_gate_names
-from rke2_acceptance.records.report.findings import format_finding_headline, get_record_findings
 from rke2_acceptance.records.report.health.open_checks import split_checks_by_cluster
 from rke2_acceptance.records.report.impact import describe_impact
 from rke2_acceptance.records.report.left_out import (
     describe_left_out,
     list_left_out_warnings,
 )
+from rke2_acceptance.records.report.open_cards import build_open_cards, find_leading_card
 from rke2_acceptance.records.report.pages import (
     approval,
     evidence,
@@ -45,11 +45,10 @@ from rke2_acceptance.records.report.pages import (
 from rke2_acceptance.records.report.pages.phases import format_phase_names, list_phase_entries
 from rke2_acceptance.records.report.pages.sections import RunHistory
 from rke2_acceptance.records.report.roll_timeline import RollTimeline
-from rke2_acceptance.records.report.rolls import (
-    format_progress,
-    format_roll_title,
-)
-from rke2_acceptance.records.report.standing import compute_standing, format_row_counts
+from rke2_acceptance.records.report.stored_repairs import hide_stored_steps
+from rke2_acceptance.records.standing.commands import is_suite_command
+from rke2_acceptance.records.standing.decision import compute_standing, format_row_counts
+from rke2_acceptance.records.standing.rolls import format_progress, format_roll_title
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Sequence
@@ -131,6 +130,12 @@ def break_at_commas(text: str) -> str:
     return do_mark_safe(re.sub(r",(?! )", ",<wbr>", escaped))
 
 
+def break_test_id(text: str) -> str:
+    """Return escaped HTML in which a test's id can wrap between its words, and not inside one."""
+    escaped = str(do_forceescape(escape_invisible(text)))
+    return do_mark_safe(re.sub(r"::|[/_]", r"\g<0><wbr>", escaped))
+
+
 def _shorten_at_word(line: str) -> str:
     """Return a line that fits a paragraph. If it has to be cut, it ends with a whole word."""
     shortened = shorten(line, _MAX_PARAGRAPH_LENGTH)
@@ -197,6 +202,7 @@ def get_jinja_environment() -> jinja2.Environment:
         environment.globals[helper.__name__.rpartition(".")[2]] = helper
     environment.filters["inline_code"] = format_inline_code
     environment.filters["break_at_commas"] = break_at_commas
+    environment.filters["break_test_id"] = break_test_id
     environment.globals |= {
         "FAILING_VERDICTS": FAILING_VERDICTS,
         "COMMAND": COMMAND,
@@ -260,7 +266,7 @@ def render_log_page(
     """Return the HTML page of a cluster's whole log, with evidence for the current verdicts."""
     standing = compute_standing(log)
     statuses = standing.statuses
-    cards = standing.cards
+    cards = build_open_cards(standing, log)
     graph = log.build_graph()
     checks, replaced_checks = split_checks_by_cluster(log)
     records = [*(status.record for status in statuses if status.record), *checks]
@@ -270,13 +276,15 @@ def render_log_page(
         step = next_step.step
         if first := [*next_step.preparation, *next_step.instructions]:
             command = f"run `{step}`" if is_suite_command(step) else step
-            step = f"{'; '.join(first)}. Then {command}"
+            text = "; ".join(first)
+            step = text if text.endswith(f"{command}.") else f"{text}. Then {command}"
     row_keys = {*log.latest_records, *log.checks, *(() if log.has_only_rolls else listed_keys)}
     for logged_roll in list(log.rolls.by_id.values())[-1:]:
         row_keys.update(record.key for record in logged_roll.records.values())
     template = get_jinja_environment().get_template("log.html")
     return template.render(
         _build_common_variables(log, graph, records, cards, MAX_EVIDENCE_LENGTH),
+        hide_stored_steps=hide_stored_steps,
         row_keys=row_keys,
         name=cluster_name,
         past=past,
@@ -289,9 +297,12 @@ def render_log_page(
         replaced_checks=replaced_checks,
         run=next((run for run in reversed(past.runs.values()) if run.start), None),
         standing=standing,
-        missing_evidence=list(approval.describe_missing_evidence(standing, graph)),
+        leading_card=find_leading_card(standing, cards),
+        missing_evidence=list(approval.describe_missing_evidence(standing, cards, graph)),
         versions=versions.group_versions_by_date(log),
-        warnings=approval.group_warnings(records),
+        warnings=approval.group_warnings(
+            list(map(hide_stored_steps, records)), past.records_by_key
+        ),
         run_deviations=approval.group_run_deviations(log),
         decisions=approval.list_decisions(log, past),
         step=step,

@@ -113,6 +113,7 @@ ceph-connection-settings: 'failed to get connection: connecting failed: rados: r
 ceph-unreachable: 'rbd: map failed: (110) Connection timed out'
 ceph-kernel-module: 'modprobe: FATAL: Module rbd not found in directory /lib/modules/6.8.0'
 ceph-image-features: 'rpc error: code = Internal desc = unsupported krbd Feature'
+ceph-invalid-features: 'rpc error: code = Internal desc = invalid feature '
 ceph-not-supported: 'rpc error: code = Internal desc = rados: ret=-95, Operation not supported'
 ceph-device-missing: 'rbd: mapping succeeded but /dev/rbd5 is not accessible, is host /dev mounted?'
 ceph-map-failed: 'rbd: map failed: (5) Input/output error'

@@ -61,6 +61,7 @@ def collect(monkeypatch):
             "_probe_ports": {},
             "query_etcd_state": EtcdState(OPEN, [], False, False),
             "_query_pinned_server": "",
+            "_query_listeners": [],
             "_is_password_secret_missing": False,
             "_query_ready_namesake": "",
             "query_other_end": SimpleNamespace(is_blocked=False),

@@ -17,6 +17,7 @@ from rke2_acceptance.components.nodes.units import check_unit_running
 from rke2_acceptance.operations.diagnosis.examination.examine import MAX_NODES, examine_nodes
 from rke2_acceptance.operations.diagnosis.examination.explain import NO_CAUSE, _is_refuted
 from rke2_acceptance.records.applylog.explanations import join_restart, only_restarts
+from rke2_acceptance.records.applylog.state.log_state import LogState
 from rke2_acceptance.session.examining import Examiner
 from rke2_acceptance.session.rolls.procedure import load_procedure
 from selftests.operations.diagnosis.examination.test_evidence import STOPPED
@@ -139,7 +140,7 @@ def test_a_waiting_gate_of_a_roll_prints_the_cause_once(lab):
         client=lab.client,
         current=SimpleNamespace(gate=step.list_gates()[0].gate, node=lab.cluster.node(SERVER)),
         live=SimpleNamespace(print_notice=notices.append),
-        ledger=SimpleNamespace(read=lambda: SimpleNamespace(open_restore=None)),
+        ledger=SimpleNamespace(read=LogState),
     )
     examiner = Examiner(run)
     for seconds, count in ((0, 0), (29, 0), (30, 1), (90, 1)):
@@ -155,7 +156,7 @@ def test_a_waiting_gate_of_a_roll_prints_the_cause_once(lab):
 )
 def test_the_effects_of_a_hang_are_not_quoted(lab, tmp_path, kinds, is_explained):
     lab.apply(fault("start-fails", node=SERVER, kube_apiserver="a request failed"))
-    log_state = SimpleNamespace(open_restore=None)
+    log_state = LogState()
     ledger = SimpleNamespace(folder=tmp_path, run="1", read=lambda: log_state)
     run = SimpleNamespace(cluster=lab.cluster, client=lab.client, ledger=ledger)
     attempt = SimpleNamespace(gate=SimpleNamespace(id="H10", examines_nodes=False), facts={})

@@ -15,6 +15,7 @@ from rke2_acceptance.operations.diagnosis.examination import object_reader
 from rke2_acceptance.operations.health.registry import require_health_check
 from rke2_acceptance.procedures.gates import Phase
 from rke2_acceptance.records.applylog.explanations import get_explanations
+from rke2_acceptance.records.applylog.state.log_state import LogState
 from rke2_acceptance.records.report.explanations import explain_health_rows
 from rke2_acceptance.records.report.health.cards import _build_rows, group_by_cause
 from rke2_acceptance.session.examining import Examiner
@@ -358,8 +359,7 @@ def run_health(lab, tmp_path):
     """Return a function that gives the text of each card, and the requests that were sent."""
 
     def run(*changes, checks=CHECKS, **settings):
-        log_state = SimpleNamespace(open_restore=None)
-        ledger = SimpleNamespace(folder=tmp_path, run="1", read=lambda: log_state)
+        ledger = SimpleNamespace(folder=tmp_path, run="1", read=LogState)
         state = SimpleNamespace(ledger=ledger)
         examiner = Examiner(state)
 

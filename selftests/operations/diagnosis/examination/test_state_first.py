@@ -9,6 +9,7 @@ from rke2_acceptance.operations.diagnosis.examination import object_reader
 from rke2_acceptance.operations.diagnosis.examination.chains import ObjectExaminer
 from rke2_acceptance.operations.health.registry import require_health_check
 from rke2_acceptance.records.applylog.explanations import Explanation, get_explanations
+from rke2_acceptance.records.applylog.state.log_state import LogState
 from rke2_acceptance.records.report.explanations import explain_health_rows
 from rke2_acceptance.session.examining import Examiner
 from selftests.operations.diagnosis.examination import test_objects
@@ -148,7 +149,7 @@ def test_the_warning_about_a_failed_job_is_examined_for_the_platform(
 ):
     def check_and_examine(ctx):
         require_health_check(ctx)
-        log_state = SimpleNamespace(open_restore=None)
+        log_state = LogState()
         ledger = SimpleNamespace(folder=tmp_path, run="1", read=lambda: log_state)
         state = SimpleNamespace(cluster=ctx.cluster, client=ctx.client, ledger=ledger)
         attempt = SimpleNamespace(gate=SimpleNamespace(id=ctx.check), facts=ctx.facts)

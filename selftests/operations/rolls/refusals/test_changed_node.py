@@ -401,7 +401,8 @@ def test_a_roll_ends_only_if_the_nodes_kept_their_labels_and_taints(
 
 
 def test_a_server_that_cannot_take_over_the_vip_is_named():
-    (finding,) = run_check(next_node.check_other_vip_holder(build_context()), [STOPPED, STOPPED])
+    answer = ([STOPPED, STOPPED], [False, False])
+    (finding,) = run_check(next_node.check_other_vip_holder(build_context()), answer)
     assert "inactive (dead)" in finding
 
 

@@ -73,6 +73,19 @@ def test_the_snapshot_after_a_replacement_is_taken_on_the_new_server():
     assert first.startswith(f"take a new etcd snapshot on {SECOND} ")
 
 
+def test_only_next_says_to_change_a_reserved_node():
+    log = RollLog().open([FIRST]).reserve(FIRST)
+    change = f"install the new version on {FIRST}"
+    assert change in format_result(log)
+    status = " ".join(format_status(log).split())
+    assert change not in status
+    assert (
+        f"If {FIRST} has not been changed yet, run "
+        f"`rke2-acceptance upgrade next {FIRST} --resume --lab` first. "
+        f"If it has, run `rke2-acceptance upgrade node {FIRST} --lab`."
+    ) in status
+
+
 def test_status_gives_the_next_step_of_the_roll_and_not_of_the_runbook():
     log = RollLog().open([FIRST])
     assert format_status(log).endswith("next: rke2-acceptance upgrade next --lab")

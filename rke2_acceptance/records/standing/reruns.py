@@ -5,11 +5,11 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from rke2_acceptance.procedures import gates
+from rke2_acceptance.records.applylog.findings import get_record_findings
 from rke2_acceptance.records.applylog.record import ACCEPTED_FIELD, LineKind
 from rke2_acceptance.records.applylog.state.gate_status import StatusEvaluator
 from rke2_acceptance.records.applylog.state.refusals import list_clearing_gates
-from rke2_acceptance.records.report.drill_advice import needs_escalation
-from rke2_acceptance.records.report.findings import get_record_findings
+from rke2_acceptance.records.standing.drill_advice import needs_escalation, needs_repeat
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator, Sequence
@@ -23,7 +23,7 @@ if TYPE_CHECKING:
 
 def list_gates_to_rerun(record: GateRecord, graph: TaskGraph) -> list[Gate]:
     """Return the failing gate itself, or the read-only gates that clear a drill's refusal."""
-    if record.is_refusal:
+    if record.is_refusal and not needs_repeat(record, graph):
         return list_clearing_gates(record, graph)
     return [graph.get_gate(record.gate)]
 
@@ -116,12 +116,17 @@ def find_gates_with_same_cause(
 
 
 def has_changed_since(record: GateRecord, log: LogState) -> bool:
-    """Return whether a later run gave or accepted a verdict, or removed the latch or the lock."""
+    """Return whether a later run gave or accepted a verdict, or removed the latch or the lock.
+
+    It also counts if a later run found that the cluster's data is gone.
+    """
     verdicts = [
         (latest.seq or 0, latest.run)
         for latest in log.latest_records.values()
         if latest.verdict.supersedes_earlier
     ]
     verdicts += ((line.seq, line.run) for line in log.lines if ACCEPTED_FIELD in line.fields)
-    unlocked = [(line.seq, line.run) for line in log.lines if line.kind is LineKind.LATCH]
-    return any(seq > (record.seq or 0) and run != record.run for seq, run in verdicts + unlocked)
+    events = [(line.seq, line.run) for line in log.lines if line.kind is LineKind.LATCH]
+    if wiped := log.current.wiped_line:
+        events.append((wiped.seq, wiped.run))
+    return any(seq > (record.seq or 0) and run != record.run for seq, run in verdicts + events)

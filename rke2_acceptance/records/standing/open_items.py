@@ -4,8 +4,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 
 from rke2_acceptance.records.applylog.record import GateRecord
-from rke2_acceptance.records.report.advice import Advice
-from rke2_acceptance.records.report.cards import Card
+from rke2_acceptance.records.standing.advice import Advice
 
 
 @dataclass(frozen=True, slots=True)
@@ -16,7 +15,6 @@ class OpenItem:
         text: The sentence that describes it.
         name: A few words that stand for it, unless it has records.
         records: The results that did not pass. They are shown on cards.
-        cards: Those cards, if the ordinary ones of gates and checks do not suit them.
         advice: How to go on, if that comes before the runbook's next step.
         outranks_cards: Whether it makes earlier failures secondary.
     """
@@ -24,6 +22,5 @@ class OpenItem:
     text: str
     name: str = ""
     records: Sequence[GateRecord] = ()
-    cards: Sequence[Card] = ()
     advice: Advice | None = None
     outranks_cards: bool = False

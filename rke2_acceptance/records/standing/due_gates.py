@@ -7,14 +7,12 @@ from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING
 
 from rke2_acceptance.common.findings.verdicts import Verdict
-from rke2_acceptance.procedures.gates import find_gate
 from rke2_acceptance.records.applylog.record import LineKind, parse_name_set
-from rke2_acceptance.records.applylog.state.attestation_requests import list_requests
 from rke2_acceptance.records.applylog.state.gate_status import StatusEvaluator, waits_for_restore
 from rke2_acceptance.records.applylog.state.valid_records import was_measured
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator, Sequence
+    from collections.abc import Iterator, Sequence
 
     from rke2_acceptance.procedures.model.gate import Gate, Step
     from rke2_acceptance.procedures.model.procedure import TaskGraph
@@ -60,6 +58,8 @@ def list_due_runs(statuses: Sequence[GateStatus], log: LogState) -> list[DueRun]
         and graph.rules.can_still_run(status.gate, has_workers=log.current.has_workers)
         # Such a verdict counts again as soon as its prerequisite passes.
         and not status.failed_prerequisite
+        # It would defer itself again and again, because a wiped cluster's log keeps no deferral.
+        and not (status.gate.deferrable and status.gate.about_cluster and log.current.wiped_line)
     ]
     after_restore = [status for status in runnable if waits_for_restore(status, log)]
     due = _list_open_statuses(runnable, graph)
@@ -83,20 +83,6 @@ def list_due_runs(statuses: Sequence[GateStatus], log: LogState) -> list[DueRun]
         DueRun([status]) for status in after_restore if is_restore_due or not status.counts_as_done
     )
     return _sort_by_urgency(runs, graph, log)
-
-
-def describe_attestations(gate_ids: Iterable[str], log: LogState) -> list[str]:
-    """Return a line for each of these gates that says what its attestation must state."""
-    lines = []
-    for gate_id in gate_ids:
-        gate = find_gate(gate_id)
-        if gate and (topic := gate.attestation_topic):
-            digest = log.current.plan_digests.get(log.rules.attested_plans.get(gate_id, ""), "")
-            lines.append(f"in the TEXT of {gate_id}, state {topic} {digest}".rstrip())
-        elif requests := list_requests(log, gate_id):
-            latest, _ = requests[0]
-            lines += latest.instructions
-    return lines
 
 
 def _list_open_statuses(statuses: Sequence[GateStatus], graph: TaskGraph) -> list[GateStatus]:

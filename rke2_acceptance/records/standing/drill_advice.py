@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from rke2_acceptance.cluster.queries.milestones import LOCKING
+from rke2_acceptance.cluster.queries.milestones import LOCKING, PREPARATIONS
 from rke2_acceptance.common.findings.verdicts import Verdict
 from rke2_acceptance.procedures.gates import GATES, find_gate
 from rke2_acceptance.records.applylog.state.drills import SENDING, UNDO_SUFFIX, LeftoverLocks
@@ -41,7 +41,7 @@ def _has_only_taken_lock(drill: GateRecord, log: LogState) -> bool:
         if line.run == drill.run and line.fields.get("gate") == drill.gate
         if line.fields.get("state") == SENDING
     }
-    return sent_steps == {LOCKING}
+    return LOCKING in sent_steps and sent_steps <= PREPARATIONS
 
 
 def explain_too_late(record: GateRecord, log: LogState) -> str | None:
@@ -84,12 +84,17 @@ def describe_repair(record: GateRecord) -> str:
     return f"repair what {record.key} reports"
 
 
-def build_clearing_options(refusal: GateRecord, graph: TaskGraph) -> list[str]:
-    """Return the options of the read-only run that checks what a refused drill has found.
+def needs_repeat(refusal: GateRecord, graph: TaskGraph) -> bool:
+    """Return whether only the refused drill itself can check what it has found.
 
-    A drill that was cancelled has found nothing, so the options repeat the drill.
+    A cancelled drill has found nothing, and no other gate checks whether an object can be edited.
     """
-    if refusal.was_cancelled:
+    return refusal.was_cancelled or refusal.gate == graph.rules.object_edit_gate
+
+
+def build_clearing_options(refusal: GateRecord, graph: TaskGraph) -> list[str]:
+    """Return the options of the run that checks what a refused drill has found."""
+    if needs_repeat(refusal, graph):
         return [f"--gate={refusal.gate}", "--authorize=NAME"]
     return [f"--gate={','.join(gate.id for gate in list_clearing_gates(refusal, graph))}"]
 

@@ -1,0 +1,6 @@
+name: Argo CD has not yet seen the commit that adds a Helm hook
+phase: g
+expect: {G.9: UNKNOWN}
+faults:
+  - gitops-child-application:
+  - gitops-hook: {kind: helm, polled: false}

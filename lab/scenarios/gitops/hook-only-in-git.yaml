@@ -1,0 +1,6 @@
+name: the newest commit adds a migration hook, which no status shows
+phase: g
+expect: {G.9: UNKNOWN}
+faults:
+  - gitops-child-application:
+  - gitops-hook:

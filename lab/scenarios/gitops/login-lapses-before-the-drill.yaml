@@ -1,0 +1,11 @@
+name: the operator's session expires between G.5 and the drift drill
+phase: g
+expect: {G.9: UNKNOWN}
+faults:
+  - gitops-manages:
+replies:
+  - host: wetopi-ops01
+    command: 'argocd app get root --refresh'
+    stderr: |
+      {"level":"fatal","msg":"rpc error: code = Unauthenticated desc = invalid session: token has invalid claims: token is expired"}
+    rc: 20

@@ -1,0 +1,74 @@
+"""Reads the `ignoreDifferences` rules that argocd-cm sets for all Applications."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Any, Final
+
+import yaml
+from msgspec import structs
+
+from rke2_acceptance.cluster.queries.json_models import convert_json
+from rke2_acceptance.cluster.queries.kube import objects
+from rke2_acceptance.cluster.queries.kube.argocd import IgnoredDifference
+from rke2_acceptance.cluster.queries.kube.configuration import ConfigMap
+from rke2_acceptance.cluster.queries.kube.model import parse_object
+from rke2_acceptance.cluster.queries.query import Observer, Query, query
+from rke2_acceptance.cluster.queries.requests import KubeGet
+from rke2_acceptance.cluster.queries.results import ParseError
+from rke2_acceptance.components.argocd.cli import get_argocd_namespace
+
+if TYPE_CHECKING:
+    from collections.abc import Mapping
+
+_COMBINED_KEY: Final = "resource.customizations"
+_KEY_PREFIX: Final = f"{_COMBINED_KEY}.ignoreDifferences."
+
+
+class ArgoCdSettings(Observer):
+    """Queries for Argo CD's settings."""
+
+    @query
+    def ignored_differences(self) -> Query[tuple[IgnoredDifference, ...] | None]:
+        """Return the rules in argocd-cm, or None if reading it is forbidden."""
+        path = ConfigMap.path_of("argocd-cm", get_argocd_namespace(self.cluster))
+        result = yield KubeGet(path, self.cluster.limits.kubectl)
+        if objects.is_forbidden(result):
+            return None
+        rules = objects.parse_response_or_none(
+            result, lambda text: parse_ignored_differences(parse_object(text, ConfigMap).data)
+        )
+        return rules or ()
+
+
+def parse_ignored_differences(settings: Mapping[str, str]) -> tuple[IgnoredDifference, ...]:
+    """Return the rules in argocd-cm's data, which has one key for each kind or one for all."""
+    combined = _load_mapping(settings.get(_COMBINED_KEY, ""), _COMBINED_KEY)
+    texts = {
+        group_and_kind: customization.get("ignoreDifferences")
+        for group_and_kind, customization in convert_json(
+            combined, dict[str, dict[str, Any]]
+        ).items()
+    }
+    for key, value in settings.items():
+        if key.startswith(_KEY_PREFIX):
+            name = key.removeprefix(_KEY_PREFIX)
+            texts["*/*" if name == "all" else name.replace("_", "/")] = value
+    rules = []
+    for group_and_kind, text in texts.items():
+        fields = _load_mapping(text, f"the rule for {group_and_kind}")
+        if fields:
+            group, _, kind = group_and_kind.rpartition("/")
+            rule = convert_json(fields, IgnoredDifference)
+            rules.append(structs.replace(rule, group=group, kind=kind, namespace="", name=""))
+    return tuple(rules)
+
+
+def _load_mapping(text: object, description: str) -> dict[object, object]:
+    """Return the entries that have a value in a YAML mapping, which may be empty."""
+    try:
+        value = yaml.safe_load(text) if isinstance(text, str) else text
+    except (yaml.YAMLError, ValueError, RecursionError):
+        raise ParseError(f"{description} is not valid YAML") from None
+    if not isinstance(value, dict | None):
+        raise ParseError(f"{description} is not a mapping")
+    return {key: item for key, item in (value or {}).items() if item}

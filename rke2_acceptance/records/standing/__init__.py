@@ -1,0 +1,1 @@
+"""Decides from the apply log what is open, and which command the operator should run next."""

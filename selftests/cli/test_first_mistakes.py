@@ -1,0 +1,48 @@
+"""Each error of a new user leads to a command that exists and helps."""
+
+import subprocess
+import sys
+
+import pytest
+
+from rke2_acceptance.common.findings.verdicts import Verdict
+from selftests.session.suite import environment
+
+
+@pytest.mark.parametrize("word", ["report", "reprot", "html"])
+def test_someone_who_looks_for_the_report_is_not_led_to_a_restore(command, word):
+    status, output, _ = command(word)
+    assert status == 4
+    assert "Did you mean `rke2-acceptance log render`?" in output
+
+
+def test_the_help_says_how_to_name_a_cluster(command):
+    _, output, _ = command("--help")
+    assert "\n  --lab " in output
+    assert "\n  --inventory FILE " in output
+
+
+@pytest.mark.parametrize("word", [*Verdict, "blocked", "WARN", "STOP", "latch", "LOCK"])
+def test_verdicts_and_markers_are_explained(command, word):
+    status, output, _ = command(f"explain {word}")
+    assert status == 0
+    assert output.lower().startswith(word.lower())
+    assert "what to do" in output
+
+
+@pytest.mark.parametrize(("line", "step"), [("status", "status"), ("log show", "show")])
+def test_an_unknown_option_leads_to_the_help_that_lists_the_options(command, line, step):
+    status, output, _ = command(f"{line} --zzz")
+    assert status == 2
+    assert f" {step} --help`" in output
+
+
+@pytest.mark.thorough
+def test_a_mistyped_marker_gets_a_suggestion_and_no_advice_to_run_pytest(tmp_path):
+    arguments = [sys.executable, "-m", "rke2_acceptance", "--collect-only", "-m", "gate_C"]
+    result = subprocess.run(
+        arguments, cwd=tmp_path, env=environment(), text=True, capture_output=True, check=False
+    )
+    assert result.returncode == 4
+    assert "Did you mean gate_c? `rke2-acceptance --markers`" in result.stderr
+    assert "pytest --markers" not in result.stderr

@@ -1,0 +1,156 @@
+"""Tests that the gates warn about a Ready container in a restart loop, and about no other."""
+
+from datetime import UTC, datetime, timedelta
+from types import SimpleNamespace
+
+import pytest
+
+from rke2_acceptance.cluster.queries.context import WARNINGS
+from rke2_acceptance.procedures.rolls.events import EventType, RollEvent
+from rke2_acceptance.records.applylog.state.disruptions import Disruptions, was_disrupted_by_roll
+from rke2_acceptance.records.applylog.state.restores import AttemptSummary, LoggedRestore
+from rke2_acceptance.records.applylog.state.rolls import LoggedRoll, RollHistory
+from selftests.components.gate_runner import run_gate
+from selftests.components.joined import build_joined_world
+from selftests.components.pods.test_crashes import POD_PREFIXES, build_drill_lines, list_operators
+from selftests.components.world import AT, Reply
+from selftests.operations.rolls.report.builders import build_roll
+
+BOOT_TIME = "grep btime /proc/stat"
+SERVER = "rke-cp02"
+WORKER = "rke-platform01"
+world = pytest.fixture(build_joined_world, name="world")
+
+
+def minutes_ago(minutes):
+    return datetime.now(UTC) - timedelta(minutes=minutes)
+
+
+def build_last_state(ended=5, lasted=2, exit_code=0, reason="Completed"):
+    """Return the last state of a container whose run of some minutes ended some minutes ago."""
+    times = {"startedAt": minutes_ago(ended + lasted), "finishedAt": minutes_ago(ended)}
+    end = {key: f"{time:%Y-%m-%dT%H:%M:%SZ}" for key, time in times.items()}
+    return {"terminated": {"exitCode": exit_code, "reason": reason, **end}}
+
+
+def make_loop(world, pod, *, restarts=3, booted=10_000, ahead=0, ended=5, **last_run):
+    """Put the pod's first container into a loop, on a node whose clock is minutes ahead."""
+    node = pod["spec"]["nodeName"]
+    world.ahead[node] = 60 * ahead
+    world.say(node, BOOT_TIME, Reply(f"btime {minutes_ago(booted - ahead).timestamp():.0f}\n"))
+    status = pod["status"]["containerStatuses"][0]
+    status["restartCount"] = restarts
+    status["lastState"] = build_last_state(ended - ahead, **last_run)
+
+
+def list_warnings(world, gate="D2.operator", **options):
+    return run_gate(world, gate, **options).expect("PASS", waited=0.0).facts.get(WARNINGS, [])
+
+
+@pytest.mark.parametrize("gate", POD_PREFIXES)
+def test_each_gate_that_watches_pods_warns_without_waiting(world, gate):
+    make_loop(world, world.pod(POD_PREFIXES[gate]))
+    (warning,) = list_warnings(world, gate)
+    assert "3 restarts, and its last run ended after 2 minutes with status 0" in warning
+    assert "logs --previous" in warning
+
+
+@pytest.mark.parametrize("is_sidecar", [True, False])
+def test_a_native_sidecar_can_loop_but_a_finished_init_container_cannot(world, is_sidecar):
+    pod = world.pod("operator-")
+    regular = dict(pod["status"]["containerStatuses"][0])
+    make_loop(world, pod)
+    init = pod["status"]["containerStatuses"][0] | {"name": "proxy"}
+    init["state"] = {"running": {}} if is_sidecar else build_last_state()
+    pod["status"] |= {"containerStatuses": [regular], "initContainerStatuses": [init]}
+    warnings = list_warnings(world)
+    assert ["container proxy" in warning for warning in warnings] == [True] * is_sidecar
+
+
+@pytest.mark.parametrize(
+    ("change", "count"),
+    [
+        ({"exit_code": 137, "reason": "OOMKilled"}, 1),
+        ({"lasted": 9, "ended": 9}, 1),
+        ({"ahead": 60}, 1),
+        ({"ahead": -60}, 1),
+        ({"booted": 6}, 1),
+        ({"booted": -60}, 1),
+        ({"restarts": 2}, 0),
+        ({"lasted": 11}, 0),
+        ({"ended": 11}, 0),
+        ({"ended": 11, "ahead": 60}, 0),
+        ({"exit_code": 255, "reason": "Unknown"}, 0),
+        ({"booted": 4}, 0),
+    ],
+    ids=str,
+)
+def test_a_loop_needs_restarts_and_a_short_recent_run_that_no_reboot_ended(world, change, count):
+    make_loop(world, world.pod("operator-"), **change)
+    assert len(list_warnings(world)) == count
+
+
+def test_an_unreadable_boot_time_excuses_nothing(world):
+    pod = world.pod("operator-")
+    make_loop(world, pod)
+    world.say(pod["spec"]["nodeName"], BOOT_TIME, Reply(silent="no route to host"))
+    assert len(list_warnings(world)) == 1
+
+
+def test_a_workload_gets_one_warning(world):
+    for number, pod in enumerate(list_operators(world)):
+        owner = {"kind": "ReplicaSet", "name": f"operator-{number}", "uid": "1", "controller": True}
+        pod["metadata"]["ownerReferences"] = [owner]
+        make_loop(world, pod)
+    (warning,) = list_warnings(world)
+    assert "1 other container of its workload" in warning
+
+
+def test_an_exit_during_a_drill_does_not_count(world):
+    make_loop(world, world.pod("operator-"))
+    begin = (minutes_ago(6) - AT).total_seconds()
+    assert not list_warnings(world, log_lines=build_drill_lines(SERVER, begin, begin + 120))
+    assert list_warnings(world, log_lines=build_drill_lines(SERVER, begin - 120, begin))
+
+
+def build_timed_roll(*changes):
+    """Return a roll with these events, each of which is its type, its node and minutes ago."""
+    roll = build_roll(age=timedelta(days=1))
+    for name, node, minutes in changes:
+        roll.apply(RollEvent(EventType(name), roll.id, minutes_ago(minutes), "ana", "run", node))
+    return roll
+
+
+@pytest.mark.parametrize(
+    ("changes", "expected"),
+    [
+        ([("reserved", WORKER, 9), ("node-passed", WORKER, 3)], True),
+        ([("reserved", SERVER, 9), ("node-passed", SERVER, 3), ("completed", None, 1)], True),
+        ([("reserved", WORKER, 9)], True),
+        ([("reserved", WORKER, 9), ("node-failed", WORKER, 8), ("reserved", WORKER, 7)], True),
+        ([("reserved", WORKER, 9), ("node-passed", WORKER, 7)], False),
+        ([("reserved", WORKER, 9), ("abandoned", None, 7)], False),
+        ([("reserved", WORKER, 3)], False),
+        ([("reserved", WORKER, 60)], False),
+        ([("reserved", "rke-platform03", 9)], False),
+    ],
+)
+def test_a_roll_explains_an_exit_while_it_changes_the_node_or_a_server(world, changes, expected):
+    roll = build_timed_roll(*changes)
+    assert was_disrupted_by_roll(roll, WORKER, minutes_ago(5), world.cluster) is expected
+
+
+@pytest.mark.parametrize(("minutes", "expected"), [(60, 0), (45, 1), (30, 0), (15, 1), (5, 0)])
+def test_the_rolls_and_restores_of_the_log_are_planned_disruptions(world, minutes, expected):
+    roll = build_timed_roll(("reserved", WORKER, 50), ("node-passed", WORKER, 40))
+    logged = LoggedRoll(roll.id)
+    for event in roll.events:
+        logged.add_event(event)
+    began = minutes_ago(20)
+    done = LoggedRestore(
+        AttemptSummary("1"), began, began, ended_at=minutes_ago(10), has_reset=True
+    )
+    untouched = LoggedRestore(AttemptSummary("2"), minutes_ago(9), minutes_ago(9))
+    restores = SimpleNamespace(by_id={"1": done, "2": untouched})
+    log = SimpleNamespace(lines=(), rolls=RollHistory({roll.id: logged}), restores=restores)
+    assert Disruptions(lambda: log, world.cluster).has_any(WORKER, minutes_ago(minutes)) == expected

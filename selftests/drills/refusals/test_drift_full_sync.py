@@ -1,0 +1,338 @@
+"""The drift drill edits nothing unless a full sync would only restore the edit (G.9).
+
+Most of the Applications and manifests here are the output of a real Argo CD.
+"""
+
+import json
+import re
+from dataclasses import replace
+
+import pytest
+
+from rke2_acceptance.cluster.queries.context import WARNINGS
+from rke2_acceptance.cluster.queries.kube.model import parse_object
+from rke2_acceptance.common.findings.verdicts import CheckFailedError, InconclusiveError
+from rke2_acceptance.components.argocd.application import parse_application
+from rke2_acceptance.components.argocd.drift_edit import ConfigMap, ConfigMapEdit
+from selftests.components.argocd.test_application import LAST_SYNC, SOURCE
+from selftests.components.argocd.test_drift import HEALING, ROW
+from selftests.components.argocd.test_full_sync import HEALS, MANIFESTS, REPLICAS, RULE_KEY, WEB
+from selftests.components.captured import find_captures
+from selftests.components.world import Reply
+from selftests.drills.refusals import test_drift_children
+from selftests.drills.refusals.harness import NO_RESPONSE
+from selftests.drills.refusals.test_drift import EDIT, REVERT, build_config_map
+from selftests.drills.refusals.test_drift_children import SETTINGS, child, child_row, run_drill
+
+hosts = test_drift_children.hosts
+
+STATES = "argocd-3.4.7-states.out"
+HOOK_IN_GIT = "that commit by its hash shows the hook"
+LIVE_ANNOTATION = "the same Application, which is Synced"
+RUNS_HOOK = "could run the hook `Job platform/db-migrate`"
+PRUNES = "could delete `Secret platform/old-credential`"
+CHART = {"repoURL": "https://charts.example.com", "chart": "web", "targetRevision": "1.*"}
+
+
+def find_capture(file, comment):
+    (capture,) = find_captures(file, f" # {re.escape(comment)}")
+    return capture
+
+
+def captured_reply(comment):
+    capture = find_capture(MANIFESTS, comment)
+    return Reply(capture.stdout, capture.stderr, capture.rc)
+
+
+def captured_application(comment, file=HEALS):
+    """Return a captured Application as the child `web`."""
+    return replace(parse_application(find_capture(file, comment).stdout), name="web")
+
+
+def refuse(hosts):
+    """Run the drill, which must edit nothing, and return the reason."""
+    with pytest.raises(InconclusiveError) as refusal:
+        run_drill(hosts)
+    assert hosts.changes == []
+    return str(refusal.value)
+
+
+def assert_edited(hosts):
+    def heal():
+        hosts.config_map = build_config_map()
+        before = hosts.children["web"][-1]
+        started = {"startedAt": "2030-01-01T00:00:00Z"}
+        hosts.children["web"] = [replace(child({LAST_SYNC: HEALING | started}), spec=before.spec)]
+
+    hosts.effects[EDIT] = heal
+    run_drill(hosts)
+    assert hosts.changes == [EDIT]
+
+
+@pytest.mark.parametrize(
+    ("state", "risk"),
+    [
+        ("helm-empty-list: ", RUNS_HOOK),
+        ("unseen-commit: its child", RUNS_HOOK),
+        ("extraneous-pruned-partial: ", PRUNES),
+        ("extraneous-pruned-full: ", PRUNES),
+        ("ignore-new-commit: ", "could overwrite ignored fields of `Deployment platform/web`"),
+    ],
+)
+def test_an_application_whose_status_shows_the_harm_is_not_even_refreshed(hosts, state, risk):
+    hosts.children["web"] = [captured_application(state)]
+    reason = refuse(hosts)
+    assert f"a full sync of Application web {risk}" in reason
+    assert "add a child Application" in reason
+    assert hosts.argocd_commands == []
+
+
+@pytest.mark.parametrize(
+    ("state", "option", "manifests", "risk"),
+    [
+        ("hook-added: ", "--revision=", HOOK_IN_GIT, RUNS_HOOK),
+        ("child-deleted-hook-new-commit: ", "--revision=", HOOK_IN_GIT, RUNS_HOOK),
+        ("hook-added: ", "--revision=", "the same chart with a Helm hook", RUNS_HOOK),
+        ("sources-new-commit: ", "--revisions=", "two sources, and the second", RUNS_HOOK),
+        (
+            "resource-force-replace: ",
+            "--source=live",
+            LIVE_ANNOTATION,
+            "could replace `Deployment platform/web` (Force=true, Replace=true)",
+        ),
+    ],
+)
+def test_harm_that_only_the_manifests_show_is_refused(hosts, state, option, manifests, risk):
+    hosts.children["web"] = [captured_application(state)]
+    hosts.intercept(option, captured_reply(manifests))
+    assert risk in refuse(hosts)
+
+
+def test_a_rule_in_argocd_cm_is_refused(hosts):
+    hosts.children["web"] = [captured_application("ignore-system-wide: ")]
+    hosts.settings = {f"{RULE_KEY}.apps_Deployment": REPLICAS}
+    assert "`Deployment platform/web` (ignoreDifferences in argocd-cm)" in refuse(hosts)
+
+
+def test_the_advice_is_enough_if_a_rule_matches_every_object(hosts):
+    hosts.settings = {f"{RULE_KEY}.all": REPLICAS}
+    assert "RespectIgnoreDifferences=true" in refuse(hosts)
+    hosts.flags.clear()
+    respecting = child({"spec.syncPolicy.syncOptions": ["RespectIgnoreDifferences=true"]})
+    hosts.children["web"] = [respecting]
+    assert_edited(hosts)
+
+
+def test_a_config_map_whose_data_argocd_cm_ignores_is_not_edited(hosts):
+    hosts.settings = {f"{RULE_KEY}.ConfigMap": "jsonPointers: [/data/region]"}
+    assert "manages no ConfigMap" in refuse(hosts)
+
+
+def test_a_forbidden_argocd_cm_is_reported_as_not_checked(hosts):
+    hosts.settings_status = 403
+    assert_edited(hosts)
+    assert "argocd-cm were not checked" in hosts.facts[WARNINGS][0]
+
+
+def test_a_workload_that_a_forbidden_argocd_cm_rules_out_gets_the_advice_to_allow_it(hosts):
+    hosts.settings_status = 403
+    hosts.children["web"] = [child(resources=[SETTINGS, WEB])]
+    assert "let the kubeconfig's user read the ConfigMap argocd-cm" in refuse(hosts)
+
+
+def test_managed_namespace_metadata_is_refused(hosts):
+    comment = "after a full heal. `managedNamespaceMetadata`"
+    hosts.children["web"] = [captured_application(comment, MANIFESTS)]
+    assert "would reset the labels and annotations of the namespace `platform`" in refuse(hosts)
+
+
+def test_the_sync_waves_that_made_a_heal_hang_are_refused(hosts):
+    document = json.loads(find_capture(MANIFESTS, "after the edit. THE FULL SYNC HANGS").stdout)
+    # There is no capture from before the edit, when it was Synced and idle.
+    del document["operation"], document["status"]["operationState"]
+    before = json.dumps(document).replace("OutOfSync", "Synced")
+    hosts.children["web"] = [parse_application(before)]
+    assert "could hang, because `ConfigMap platform/settings` has a sync-wave" in refuse(hosts)
+
+
+@pytest.mark.parametrize(
+    ("state", "manifests"),
+    [
+        ("plain-root: ", "a plain root."),
+        ("plain-root-new-commit: ", "a plain root."),
+        ("plain-root-second-after-commit: ", "an app of apps."),
+        ("ignore-respected: ", "Git has no sync option"),
+        ("ssa-new-commit: ", "a Helm chart with a test"),
+        ("sources-new-commit: ", "Git has no sync option"),
+    ],
+)
+def test_an_application_whose_heal_did_no_harm_is_edited(hosts, state, manifests):
+    hosts.children["web"] = [captured_application(state)]
+    hosts.intercept("app manifests", captured_reply(manifests))
+    assert_edited(hosts)
+
+
+def test_the_real_key_that_a_controller_added_is_not_edited():
+    capture = find_capture(HEALS, "ServerSideApply, and a key")
+    assert ConfigMapEdit.from_config_map(parse_object(capture.stdout, ConfigMap)).entry == "region"
+
+
+@pytest.mark.parametrize(
+    ("sources", "revisions", "options"),
+    [
+        ([SOURCE], ["b610209"], "--revisions=b610209 --source-positions=1"),
+        (
+            [CHART, SOURCE],
+            ["1.2.0", "b610209"],
+            "--revisions=1.2.0 --source-positions=1 --revisions=b610209 --source-positions=2",
+        ),
+    ],
+)
+def test_each_source_gets_its_revision_and_position(hosts, sources, revisions, options):
+    sync = {"status": "Synced", "revisions": revisions}
+    changes = {"spec.sources": sources, "status.sync": sync, "metadata.namespace": "team"}
+    hosts.children["web"] = [child(changes)]
+    assert_edited(hosts)
+    assert hosts.argocd_commands[-1] == f"manifests team/web {options}"
+
+
+@pytest.mark.parametrize(
+    "changes",
+    [
+        {"status.sync.revision": ""},
+        {"status.sync.revision": "main"},
+        {"spec.source": CHART, "status.sync.revision": ""},
+        {"spec.sources": [SOURCE, CHART], "status.sync.revisions": ["b610209"]},
+    ],
+)
+def test_nothing_is_edited_without_an_exact_revision(hosts, changes):
+    hosts.children["web"] = [child(changes)]
+    assert "does not report the revision" in refuse(hosts)
+
+
+def test_the_manifests_are_those_of_the_commit_that_the_refresh_found(hosts):
+    hosts.children["web"] = [child(), child({"status.sync.revision": "c0ffee1"})]
+    assert_edited(hosts)
+    assert hosts.argocd_commands[-1] == "manifests web --revision=c0ffee1"
+    assert hosts.events.index("log refresh the Application: sending") < hosts.events.index(EDIT)
+
+
+@pytest.mark.parametrize(
+    ("changes", "reason"),
+    [
+        ({"status.sync.revision": "c0ffee1"}, "has moved to another revision"),
+        ({"spec.source.helm.valuesObject": {"migrate": True}}, "has changed since"),
+        ({"status.health.status": "Degraded"}, "has changed since"),
+        ({"status.resources": [SETTINGS, WEB | {"requiresPruning": True}]}, "could delete"),
+    ],
+)
+def test_nothing_is_edited_if_the_application_changes_after_its_check(hosts, changes, reason):
+    hosts.children["web"] = [child(), child(), child(changes)]
+    assert reason in refuse(hosts)
+
+
+@pytest.mark.parametrize("state", ["the same in a child", "edited during"])
+def test_an_application_that_is_not_synced_and_idle_after_the_refresh_is_refused(hosts, state):
+    hosts.children["web"] = [child(), captured_application(state, STATES)]
+    assert "wait until the Application is Synced and idle" in refuse(hosts)
+    assert hosts.argocd_commands == ["get web --refresh"]
+
+
+def test_a_comparison_that_fails_in_the_refresh_is_not_taken_for_a_new_commit(hosts):
+    hosts.children["web"] = [child(), captured_application("Git refuses the token", STATES)]
+    reason = refuse(hosts)
+    assert "repair the cause of the ComparisonError of Application web" in reason
+    assert "argocd app get web --port-forward" in reason
+    assert hosts.argocd_commands == ["get web --refresh"]
+
+
+@pytest.mark.parametrize(
+    "changes", [{"status.sync.status": "OutOfSync"}, {"status.health.status": "Progressing"}]
+)
+def test_a_root_that_starts_to_deploy_before_the_edit_is_no_failure(hosts, changes):
+    (root,) = hosts.applications
+    hosts.applications = [root, root, child(changes, name="root", resources=[child_row("web")])]
+    assert "nothing was edited, because Application root has changed" in refuse(hosts)
+
+
+@pytest.mark.parametrize(("failed_commit", "is_current"), [("c0ffee1", False), ("b610209", True)])
+def test_a_failed_sync_of_several_sources_counts_only_at_the_same_revisions(
+    hosts, failed_commit, is_current
+):
+    changes = {
+        "spec.sources": [CHART, SOURCE],
+        "status.sync": {"status": "Synced", "revisions": ["1.2.0", "b610209"]},
+        f"{LAST_SYNC}.phase": "Failed",
+        f"{LAST_SYNC}.syncResult": {"revision": "", "revisions": ["1.2.0", failed_commit]},
+    }
+    hosts.children["web"] = [child(changes)]
+    if is_current:
+        assert "until a sync of its commit succeeds" in refuse(hosts)
+    else:
+        assert_edited(hosts)
+
+
+def test_the_next_application_is_tried_if_the_first_has_a_hook(hosts):
+    hosts.set_root_resources(child_row("shop"), child_row("web"))
+    hosts.children["shop"] = [child(name="shop")]
+    hosts.intercept("manifests shop --revision=", captured_reply(HOOK_IN_GIT))
+    assert "of Application web" in run_drill(hosts)
+    assert f"a full sync of Application shop {RUNS_HOOK}" in hosts.facts["passed over"]
+
+
+@pytest.mark.parametrize("command", ["--refresh", "--source=live", "--revision="])
+@pytest.mark.parametrize(
+    ("comment", "advice"),
+    [
+        ("logged out", "argocd login --username admin"),
+        ("an Application that does not exist", "the permission `applications, get`"),
+        ("a branch that does not exist", "lacks the Application's path or revision"),
+    ],
+)
+def test_nothing_is_edited_if_a_command_fails(hosts, command, comment, advice):
+    hosts.intercept(command, captured_reply(comment))
+    assert advice in refuse(hosts)
+
+
+def test_a_refresh_that_does_not_finish_points_to_the_controller(hosts):
+    hosts.intercept("--refresh", NO_RESPONSE)
+    assert "logs argocd-application-controller-0" in refuse(hosts)
+    assert hosts.events[-1] == "log refresh the Application: unknown"
+
+
+def test_nothing_is_refreshed_if_the_log_cannot_be_written(hosts):
+    hosts.unlogged.add("refresh the Application")
+    assert "the apply log cannot be written" in refuse(hosts)
+    assert hosts.argocd_commands == []
+
+
+@pytest.mark.parametrize(
+    "reply",
+    [
+        Reply(""),
+        Reply("kind: ConfigMap\ndata: 'made-up"),
+        Reply(stderr='{"level":"fatal","msg":"`helm template --set a=made-up` failed"}', rc=20),
+        Reply(stderr="dial tcp: made-up", rc=1),
+    ],
+)
+def test_manifests_that_cannot_be_read_are_refused_and_not_quoted(hosts, reply):
+    hosts.intercept("--revision=", reply)
+    assert "made-up" not in refuse(hosts)
+
+
+def test_a_heal_that_fails_still_names_the_hook_that_ran(hosts):
+    hook = ROW | {"kind": "Job", "name": "migrate", "hookType": "PreSync"}
+    failed = HEALING | {"phase": "Failed", "syncResult": {"resources": [hook]}}
+    hosts.effects[EDIT] = lambda: hosts.children.update(web=[child({LAST_SYNC: failed})])
+    with pytest.raises(CheckFailedError):
+        run_drill(hosts)
+    assert hosts.changes == [EDIT, REVERT]
+    assert "it ran the hook `Job platform/migrate`" in hosts.facts[WARNINGS][0]
+
+
+def test_the_sync_before_the_edit_causes_no_warning(hosts):
+    hosts.children["web"] = [captured_application("plain-root: ")]
+    del hosts.effects[EDIT]
+    with pytest.raises(CheckFailedError):
+        run_drill(hosts)
+    assert WARNINGS not in hosts.facts

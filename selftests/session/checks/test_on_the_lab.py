@@ -1,0 +1,63 @@
+"""What a user sees who tries their own checks and the runbook on the lab."""
+
+import html
+import re
+
+import pytest
+
+from selftests.session.suite import suite
+
+pytestmark = pytest.mark.thorough
+
+CHECKS = """
+pytestmark = pytest.mark.nodes("server")
+
+def test_file(host):
+    assert host.file("/etc/ours.conf").exists
+
+def test_package(host):
+    assert host.package("ours").is_installed
+
+def test_tool(host):
+    assert host.check_output("our-tool --version") == "1"
+
+def test_tool_exists(host):
+    assert host.exists("our-tool")
+
+def test_process(host):
+    assert host.process.filter()
+"""
+
+
+def test_checks_say_what_the_lab_lacks_and_the_runbook_can_follow(folder):
+    # With this many checks, the rows do not fit on the screen and are only counted.
+    passing = [f"test_root_{number}" for number in range(12)]
+    sources = [f"def {name}(host):\n    assert host.file('/etc').exists\n" for name in passing]
+    folder.write("\n".join([CHECKS, *sources]))
+    result = folder.run("--lab", "--reports=reports", "test_mine.py")
+    verdicts = {name.partition("[")[0]: verdict for name, verdict in folder.verdicts.items()}
+    assert verdicts == {
+        **dict.fromkeys(passing, "PASS"),
+        "test_file": "FAIL",
+        "test_package": "FAIL",
+        "test_tool": "UNKNOWN",
+        "test_tool_exists": "FAIL",
+        "test_process": "UNKNOWN",
+    }
+    console = " ".join(result.text.split())
+    assert console.count("the lab simulates only RKE2") == 1
+    assert "the lab does not simulate `our-tool --version`" in console
+    assert "the lab does not simulate `ps " in folder.outcomes["test_process[rke-cp01]"][1]
+    assert "in total 3 FAIL, 2 UNKNOWN, 12 PASS" in console
+
+    (report,) = (folder.path / "reports" / "lab").glob("2*.html")
+    page = html.unescape(report.read_text())
+    assert re.search(r"<h1>\s*FAIL at 3 checks\.", page)
+    assert "::<wbr>test_<wbr>tool_<wbr>exists" in page
+
+    # The checks have borrowed a complete cluster, whose CA the log now knows.
+    options = ("--operator=Ada", "--attest=0.3=main is protected")
+    later = suite("--lab", "-m", "gate_0", *options, f"--reports={folder.path / 'reports'}")
+    assert "is gone" not in later.text
+    assert "restore" not in later.text
+    assert "PHASE 0:" in later.text

@@ -1,0 +1,219 @@
+"""Lets a gate continue after a failed assertion, and repeat its assertions until they pass."""
+
+from __future__ import annotations
+
+import inspect
+from contextlib import AbstractContextManager, contextmanager
+from contextvars import ContextVar
+from functools import wraps
+from itertools import chain, repeat
+from typing import TYPE_CHECKING, Any, ParamSpec
+
+from rke2_acceptance.api import (
+    assert_eventually,
+    explain_failure,
+    require_no_findings,
+    soft_assertions,
+)
+from rke2_acceptance.cluster.queries.assertions import collect_failures
+from rke2_acceptance.cluster.queries.context import WARNINGS
+from rke2_acceptance.cluster.queries.findings import NO_HINT, Hint, ProvisionalFinding
+from rke2_acceptance.cluster.queries.gate_warnings import record_warnings
+from rke2_acceptance.cluster.queries.polling import (
+    after_restart_policy,
+    cilium_start_policy,
+    csi_start_policy,
+    node_join_policy,
+    node_ready_policy,
+    wait_for,
+)
+from rke2_acceptance.cluster.queries.query import BoundQueryMethod, Observer
+from rke2_acceptance.components.pods.assertions import convert_pods
+from rke2_acceptance.components.pods.crashes import CrashWatch, watch_pods
+from rke2_acceptance.components.pods.restart_loops import RestartLoops
+from rke2_acceptance.records.applylog.state.disruptions import Disruptions
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Iterable, Iterator, Sequence
+
+    from kubernetes.client import V1Pod
+
+    from rke2_acceptance.api import Cluster, Findings, Wait
+    from rke2_acceptance.cluster.queries.subjects import Subject
+
+P = ParamSpec("P")
+
+# Outside `soft_checks`, nothing would report a collected failure, so it is raised at once.
+_SOFTLY: ContextVar[Callable[..., AbstractContextManager[None]]] = ContextVar(
+    "softly", default=explain_failure
+)
+
+
+@contextmanager
+def soft_checks() -> Iterator[None]:
+    """Collect the failures of `softly` and `check_softly`, and raise them together at the end."""
+    with soft_assertions() as collect:
+        token = _SOFTLY.set(collect)
+        try:
+            yield
+        finally:
+            _SOFTLY.reset(token)
+
+
+def softly(
+    where: str = "",
+    hint: Hint = NO_HINT,
+    *,
+    may_be_effect: bool = False,
+    subjects: Sequence[Subject] = (),
+) -> AbstractContextManager[None]:
+    """Let the test continue if the block fails or is inconclusive, and add a place and a hint."""
+    return _SOFTLY.get()(where, hint, may_be_effect=may_be_effect, subjects=subjects)
+
+
+def check_softly(check: Callable[P, Findings | None], *args: P.args, **kwargs: P.kwargs) -> None:
+    """Call a `check_…` or `assert_…` function, and let the test continue if it does not pass."""
+    with softly():
+        require_no_findings(check(*args, **kwargs) or ())
+
+
+def retry(
+    repeat_assertions: Callable[[Callable[[], None], Wait, Cluster, str], None],
+    *,
+    until: str,
+    hint: Hint = NO_HINT,
+    may_be_effect: bool = False,
+    subjects: Sequence[Subject] = (),
+    then: Callable[..., None] = lambda: None,
+) -> Callable[[Callable[..., None]], Callable[..., None]]:
+    """Run the test with `soft_checks`, and repeat it with fresh results until it passes.
+
+    Args:
+        repeat_assertions: A helper such as `assert_after_restart`, which sets the timeout.
+        until: The awaited condition for messages. It may name a fixture, as in `{node.name}`.
+        hint: What the operator should do about a failure that has no hint of its own.
+        may_be_effect: Whether another fault can make a bare `assert` of the test fail.
+        subjects: What to examine for a failure that names no subject of its own.
+        then: Further assertions that run once after the test has passed. They take fixtures too.
+    """
+
+    def decorate(test: Callable[..., None]) -> Callable[..., None]:
+        test_names = inspect.signature(test).parameters
+        then_names = inspect.signature(then).parameters
+
+        @wraps(test)
+        def run_test(**fixtures: Any) -> None:
+            cached = {name: fixtures[name] for name in test_names}
+            fresh = {
+                name: _FreshObserver(value) if isinstance(value, Observer) else value
+                for name, value in cached.items()
+            }
+            # Only the first attempt may use the results that the phase has already fetched.
+            arguments = chain([cached], repeat(fresh))
+            run = fixtures["run"]
+            disruptions = Disruptions(run.ledger.read, run.cluster)
+            crashes = CrashWatch(fixtures["pods"], disruptions.has_drill)
+
+            def attempt() -> None:
+                with (
+                    crashes.attempt(),
+                    explain_failure(hint=hint),
+                    soft_checks(),
+                    softly(may_be_effect=may_be_effect, subjects=subjects),
+                ):
+                    test(**next(arguments))
+
+            description = until.format(**fixtures)
+            with crashes.outlast_timeout(attempt, fixtures["wait"], description):
+                repeat_assertions(attempt, fixtures["wait"], fixtures["cluster"], description)
+            then(**{name: fixtures[name] for name in then_names})
+            loops = RestartLoops(fixtures["pods"], disruptions.has_any).list_warnings(crashes.pods)
+            record_warnings(run.record_fact, [*run.current.facts.get(WARNINGS, ()), *loops])
+
+        # pytest provides the fixtures that the signature names.
+        names = dict.fromkeys([*test_names, *then_names, "cluster", "wait", "pods", "run"])
+        parameters = [inspect.Parameter(name, inspect.Parameter.KEYWORD_ONLY) for name in names]
+        vars(run_test)["__signature__"] = inspect.Signature(parameters)
+        return run_test
+
+    return decorate
+
+
+def watch_for_crashes(pods: Iterable[V1Pod]) -> None:
+    """Make `@retry` repeat a passing test while one of the pods' containers has just crashed.
+
+    Such a container must keep running for 45 s, or the test fails. A slower loop is a warning.
+    """
+    watch_pods(convert_pods(pods))
+
+
+class _FreshQuery(BoundQueryMethod[Any, ..., Any]):
+    """A query that is sent on every call."""
+
+    def __call__(self, *args: Any, **kwargs: Any) -> Any:
+        return self.refresh(*args, **kwargs)
+
+
+class _FreshObserver:
+    """A proxy for a fixture such as `nodes`, whose queries bypass the cache."""
+
+    def __init__(self, observer: Observer) -> None:
+        self._observer = observer
+
+    def __getattr__(self, name: str) -> Any:
+        value = getattr(self._observer, name)
+        is_query = isinstance(value, BoundQueryMethod)
+        return _FreshQuery(value.definition, value.observer) if is_query else value
+
+
+def assert_after_election(
+    assertions: Callable[[], None], wait: Wait, cluster: Cluster, description: str
+) -> None:
+    """Repeat failed assertions for as long as keepalived may need to elect the VIP's holder."""
+    wait_for(lambda: collect_failures(assertions), wait, cluster.limits, description)
+
+
+def assert_after_restart(
+    assertions: Callable[[], None], wait: Wait, cluster: Cluster, description: str
+) -> None:
+    """Repeat failed assertions for as long as pods may need to recover from a restart."""
+    assert_eventually(assertions, wait, after_restart_policy(cluster.limits), description)
+
+
+def assert_after_crash(
+    assertions: Callable[[], None], wait: Wait, cluster: Cluster, description: str
+) -> None:
+    """Repeat the assertions only if they pass, but a container has just restarted."""
+    findings = collect_failures(assertions)
+    if any(isinstance(finding, ProvisionalFinding) for finding in findings):
+        assert_after_restart(assertions, wait, cluster, description)
+    else:
+        require_no_findings(findings)
+
+
+def assert_after_cilium_starts(
+    assertions: Callable[[], None], wait: Wait, cluster: Cluster, description: str
+) -> None:
+    """Repeat failed assertions for as long as Cilium may need to start."""
+    assert_eventually(assertions, wait, cilium_start_policy(cluster.limits), description)
+
+
+def assert_after_csi_starts(
+    assertions: Callable[[], None], wait: Wait, cluster: Cluster, description: str
+) -> None:
+    """Repeat failed assertions for as long as the CSI driver may need to start."""
+    assert_eventually(assertions, wait, csi_start_policy(cluster.limits), description)
+
+
+def assert_after_join(
+    assertions: Callable[[], None], wait: Wait, cluster: Cluster, description: str
+) -> None:
+    """Repeat failed assertions for as long as a worker may need to register."""
+    assert_eventually(assertions, wait, node_join_policy(cluster.limits), description)
+
+
+def assert_once_node_is_ready(
+    assertions: Callable[[], None], wait: Wait, cluster: Cluster, description: str
+) -> None:
+    """Repeat failed assertions for as long as a node may need to become Ready."""
+    assert_eventually(assertions, wait, node_ready_policy(cluster.limits), description)

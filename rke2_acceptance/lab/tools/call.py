@@ -59,7 +59,8 @@ class Invocation:
         try:
             rc = await program(self)
         except UsageError as error:
-            self.record_unsupported(f"{self.name}: {error.text.splitlines()[0]}")
+            reason = error.text.splitlines()[0].removeprefix(f"{self.name}: ")
+            self.record_unsupported(f"{self.name}: {reason}")
             return self.fail(error.text, error.rc)
         return self.rc if rc is None else int(rc)
 

@@ -29,6 +29,12 @@ def test_process(host):
 """
 
 
+def test_an_unsimulated_argument_names_its_program_once(folder):
+    folder.write("def test_parameter(host):\n    assert host.sysctl('vm.ours') == 1\n")
+    console = " ".join(folder.run("--lab", "--reports=reports", "test_mine.py").text.split())
+    assert "not simulated: sysctl: the lab does not support vm.ours" in console
+
+
 def test_checks_say_what_the_lab_lacks_and_the_runbook_can_follow(folder):
     # With this many checks, the rows do not fit on the screen and are only counted.
     passing = [f"test_root_{number}" for number in range(12)]

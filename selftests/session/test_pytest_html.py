@@ -165,6 +165,42 @@ def test_programs_can_read_the_verdicts(extended):
     ]
 
 
+# Returns the lines into which the browser has wrapped the first id of the table.
+LINES_OF_THE_ID = """(() => {
+  const lines = new Map();
+  for (const node of document.querySelector("#results-table .col-testId").childNodes) {
+    for (let index = 0; index < node.textContent.length; index += 1) {
+      const range = new Range();
+      range.setStart(node, index);
+      range.setEnd(node, index + 1);
+      const top = range.getBoundingClientRect().top;
+      lines.set(top, (lines.get(top) ?? "") + node.textContent[index]);
+    }
+  }
+  return [...lines.values()];
+})()"""
+
+
+@pytest.mark.external
+def test_the_id_of_a_custom_check_wraps_between_its_words(tab, tmp_path):
+    name = "test_configuration_is_readable_only_by_the_administrator"
+    source = f"def {name}(cluster):\n    assert not cluster.nodes\n"
+    (tmp_path / "test_baseline.py").write_text(source)
+    suite("--lab", f"--reports={tmp_path}", "test_baseline.py", cwd=tmp_path)
+    report = find_report(tmp_path)
+
+    ((row,),) = read_report(report).tests.values()
+    assert row["testId"] == f"test_baseline.py::{name}"
+    for width in (1280, 400):
+        show(tab, report, width=width)
+        first_drawing = tab.evaluate(LINES_OF_THE_ID)
+        tab.evaluate("document.querySelector('.sortable').click()")
+        for lines in (first_drawing, tab.evaluate(LINES_OF_THE_ID)):
+            assert "".join(lines) == row["testId"]
+            assert 1 < len(lines) <= 5
+            assert all(line.endswith(("_", "::")) for line in lines[:-1]), lines
+
+
 @pytest.mark.thorough
 def test_the_report_alone_exposes_a_truncated_log(extended, tmp_path):
     lines = extended.with_name("apply-log.jsonl").read_bytes().splitlines(keepends=True)

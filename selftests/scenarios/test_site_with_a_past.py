@@ -53,6 +53,19 @@ def list_attestations(reports):
     ]
 
 
+def test_the_pods_of_deployments_have_a_past_too(tmp_path):
+    check = tmp_path / "test_past.py"
+    check.write_text(
+        "from kubernetes import client\n"
+        "def test_restarts(kube):\n"
+        "    pods = client.CoreV1Api(kube).list_namespaced_pod('argocd').items\n"
+        "    running = [pod for pod in pods if pod.status.phase == 'Running']\n"
+        "    assert {pod.status.container_statuses[0].restart_count for pod in running} == {2}\n"
+    )
+
+    assert "1 of 1 check PASS" in run_on_site(tmp_path / "reports", str(check)).text
+
+
 @pytest.mark.extended
 def test_every_repeatable_phase_passes_after_the_drills_and_an_upgrade(tmp_path):
     adoption = "--adopt=0,b,c,f6,e,d,d2,g=lead: the apply runbook"

@@ -75,7 +75,8 @@ def inject_past_rollouts(world: World) -> None:
             "spec": {
                 "replicas": 0,
                 "selector": {"matchLabels": labels},
-                "template": {"metadata": {"labels": labels}},
+                # With the current template, the controller would scale this ReplicaSet up again.
+                "template": {"metadata": {"labels": labels, "annotations": {"revision": "old"}}},
             },
             "status": {"replicas": 0, "readyReplicas": None, "availableReplicas": None},
         }

@@ -2,6 +2,10 @@
 
 The files must also work on a forge, so they contain nothing of Sphinx's. The navigation is
 derived from the headings and links of docs/README.md, and a page that it lacks fails the build.
+
+Sphinx with MyST parses CommonMark as a forge does, and its search works from a directory without a
+server or a network. Zensical and MkDocs use Python-Markdown, which reads nested lists differently,
+and Zensical's search from a directory loads a script from a CDN by default.
 """
 
 from __future__ import annotations

@@ -30,7 +30,7 @@ Each code has its meaning and its repair, which `rke2-acceptance explain H11.mem
 - The thresholds on this page are the defaults. To change one, set the key in parentheses in the
   inventory's [`limits`](limits.md), where times are in seconds unless the key names a unit.
 
-After health come
+The page begins with the health checks, in the order of their ids. After them come
 [preflight](#preflight), [the host rules](#host-rules), [the network test](#the-network-test) and
 [`backup verify`](#the-verification-of-a-backup).
 """
@@ -90,14 +90,16 @@ where "it" would seem to refer to the pod or the certificate of the previous sen
 def render() -> str:
     """Return the page, with a section for each health check and each other kind of run."""
     first_codes: dict[str, str] = {}
-    blocks = [_PAGE_HEADER, "## The health checks\n", _format_index()]
+    blocks = [_PAGE_HEADER]
     for check in CHECKS:
         blocks += _render_section(f"{check.id} {check.name}", check.codes, first_codes)
     shared_codes = [code for code in load_catalog() if "." not in code]
     blocks += _render_section("Any health check", shared_codes, first_codes)
     blocks += _render_section("Preflight", list_codes("preflight"), first_codes)
     blocks += _render_host_rules()
-    blocks += _render_section("The network test", list_codes("network"), first_codes)
+    blocks += _render_section(
+        "The network test", list_codes("network"), first_codes, default_code="network.blocked"
+    )
     blocks += _render_section("The verification of a backup", list_codes("backup"), first_codes)
     return "\n".join(blocks)
 
@@ -107,24 +109,27 @@ def format_anchor(check: Check) -> str:
     return f"#{check.id.lower()}-{check.name}"
 
 
-def _format_index() -> str:
-    """Return a list of links to the health checks."""
-    return "".join(f"- [{check.id} {check.name}]({format_anchor(check)})\n" for check in CHECKS)
-
-
-def _render_section(title: str, codes: Iterable[str], first_codes: dict[str, str]) -> Iterator[str]:
+def _render_section(
+    title: str, codes: Iterable[str], first_codes: dict[str, str], default_code: str = ""
+) -> Iterator[str]:
     """Yield the heading and the entries of a section.
 
     Args:
         title: The heading.
         codes: The codes of its findings.
         first_codes: For each limit and repair that the page already has, the code that has it.
+        default_code: A code whose limit most others share. It is printed once, under the heading.
     """
     yield f"## {title}\n"
+    omitted_limits = set(_MARKS)
+    if default_code:
+        default = load_catalog()[default_code]
+        omitted_limits.add(default.limit)
+        yield f"{_format_limit(default)}\n"
     for code in codes:
         entry = load_catalog()[code]
         description = entry.meaning
-        if entry.limit not in _MARKS:
+        if entry.limit not in omitted_limits:
             limit = _format_limit(entry)
             earlier_code = _find_earlier_code(limit, code, first_codes)
             if earlier_code and entry.limit_names:

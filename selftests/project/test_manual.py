@@ -65,7 +65,7 @@ def test_the_table_of_alerts_is_complete():
 
 
 def test_each_health_check_is_in_the_manual():
-    listed = re.findall(r"\[(H\d+) ([\w-]+)\]", PAGES["docs/findings.md"])
+    listed = re.findall(r"(?m)^## (H\d+) ([\w-]+)$", PAGES["docs/findings.md"])
     assert sorted(listed) == sorted((check.id, check.name) for check in CHECKS)
 
 

@@ -1,4 +1,6 @@
 # A reader that drains stdout before stderr would wait forever on cp03.
+# Reported on GitHub as rancher/rke2#4876, rancher/rke2#4878, k3s-io/k3s#8858: a command prints
+# warnings on stderr and exits 0.
 name: unusual but valid behaviour on the hosts
 phase: g
 faults:

@@ -1,3 +1,5 @@
+# Reported on GitHub as cilium/cilium#33861, cilium/cilium#29881, cilium/cilium#15500,
+# rancher/rke2#891.
 name: Cilium allocates from its default pool, whatever the Node says
 phase: d2
 expect: {D2.ciliumnodes: FAIL}

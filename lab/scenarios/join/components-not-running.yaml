@@ -1,3 +1,8 @@
+# Reported on GitHub as rancher/rke2#4864, rancher/rke2#1565, rancher/rke2#3752, rancher/rke2#4775:
+# after restarts the mirror pod of a static kube-proxy is missing, and the five listed pods are all
+# Running.
+# Reported on GitHub as rancher/rke2#5848, rancher/rke2-charts#449: a chart lost its label: the
+# selector matches nothing, and kubectl exits 0.
 name: each component of kube-system has a different problem
 phase: d2
 expect:

@@ -1,3 +1,5 @@
+# Reported on GitHub as plone/plone-backend#47: a wget without timeout support crashes or rejects
+# the option, which satisfies "wget MUST fail".
 name: an image cannot be pulled, creating a pod is forbidden, and commands in pods misbehave
 phase: d2
 expect: {D2.dns: UNKNOWN, D2.dns-utils: UNKNOWN, D2.sched: UNKNOWN, D2.netpol: UNKNOWN}

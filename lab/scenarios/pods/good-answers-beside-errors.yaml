@@ -1,4 +1,7 @@
 # The exit status comes from another record type, or from the search list.
+# Reported on GitHub as docker-library/busybox#48, docker-library/busybox#61,
+# docker-library/busybox#75, docker-library/busybox#98, kubernetes/kubernetes#66924: busybox ignores
+# the search list, and prints NXDOMAIN and exits 1 despite a correct answer.
 name: valid DNS answers mixed with errors, in the formats of BIND and old busybox; policies take effect late
 phase: d2
 faults:

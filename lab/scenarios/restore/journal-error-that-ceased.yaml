@@ -1,3 +1,5 @@
+# Reported on GitHub as rancher/rke2#4510, rancher/rke2#3711: errors about learners are logged only
+# while a member joins; or the member count is correct, but one member remains a learner.
 name: cp02's server printed an error for a moment
 expect: {P4: ATTESTED}
 faults:

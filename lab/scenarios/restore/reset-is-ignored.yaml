@@ -1,3 +1,4 @@
+# Reported on GitHub as rancher/rke2#934.
 name: "the flag has no effect: the server just starts"
 expect: {P4: ATTESTED, F6-3: FAIL}
 faults:

@@ -1,4 +1,5 @@
 # Without a CNI nothing serves metrics.k8s.io, and kubectl says so beside each of its answers.
+# Reported on GitHub as rancher/rke2#8804.
 name: the reset prints ten errors and kubectl one each time, and all of them succeed
 expect: {P4: ATTESTED}
 faults:

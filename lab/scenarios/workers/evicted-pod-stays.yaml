@@ -1,3 +1,4 @@
+# Reported on GitHub as skyhook-io/radar#1785.
 name: every eviction is answered 201, and one pod never finishes
 phase: w
 expect: {W-1: FAIL}

@@ -1,3 +1,4 @@
+# Reported on GitHub as kubernetes/kubernetes#69786.
 name: reboot exits 0, and nothing happens
 phase: w
 expect: {W-2: FAIL}

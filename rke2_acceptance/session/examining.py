@@ -111,7 +111,10 @@ class Examiner:
             self._record(attempt, self._examine_objects(warnings, self.run.client))
 
     def explain_failed_drills(self) -> None:
-        """Examine the failed drills. Call this only after their undos and their verdicts."""
+        """Examine the failed drills. Call this only after their undos and their verdicts.
+
+        A later fixture may hold a drill's undo, which no request for a log may delay.
+        """
         self.run.client.clear_cache()
         for attempt in self.failed_drills:
             # The end of the run must be logged whatever happens here.

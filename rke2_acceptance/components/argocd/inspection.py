@@ -126,6 +126,7 @@ class ApplicationInspector:
         output = self._cli.require_application_output(
             self._context.client.refresh([request])[request]
         )
+        # Nothing is quoted, because the manifests and Helm's errors repeat a chart's values.
         return parse_stdout(output, parse_manifests, quote=False)
 
     def _name(self, application: Application) -> str:

@@ -101,7 +101,11 @@ def _send_files(attempt: Attempt, state: NodeState, names: Iterable[str]) -> Ite
 
 
 def list_drains(attempt: Attempt, observation: Observation) -> Iterator[Decision | None]:
-    """Yield the action that drains all nodes once, if the API works and nothing has stopped."""
+    """Yield the action that drains all nodes once, if the API works and nothing has stopped.
+
+    An incomplete drain does not stop the rollback, because no disruption budget can recover while
+    every node is cordoned.
+    """
     markers = ("drained", "stopping", "stopped")
     is_past = any(observation.list_marked(attempt.id, marker) for marker in markers)
     if is_past or "undrained" in attempt.accepted:

@@ -1,4 +1,7 @@
-"""Keeps the operators' decisions on the servers, so that any workstation can continue a restore."""
+"""Keeps the operators' decisions on the servers, so that any workstation can continue a restore.
+
+A failed write only warns, because a full disk must not keep the cluster down.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,7 @@
-"""Summarizes the logs of several clusters, for `status` without a cluster."""
+"""Summarizes the logs of several clusters, for `status` without a cluster.
+
+Such a `status` exits 0, because the overview has answered its question.
+"""
 
 from __future__ import annotations
 

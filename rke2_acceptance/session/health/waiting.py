@@ -1,4 +1,8 @@
-"""The time that `--wait` allows, which discovery and the health checks share."""
+"""The time that `--wait` allows, which discovery and the health checks share.
+
+All attempts are one run, so that it logs in once, and those that are expected to fail reach
+neither the history nor the webhook.
+"""
 
 from __future__ import annotations
 

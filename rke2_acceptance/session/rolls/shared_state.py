@@ -1,4 +1,7 @@
-"""Reads and changes the roll on the cluster, while other runs may be changing it too."""
+"""Reads and changes the roll on the cluster, while other runs may be changing it too.
+
+A step holds no lock while it waits, so a killed step leaves nothing to release.
+"""
 
 from __future__ import annotations
 

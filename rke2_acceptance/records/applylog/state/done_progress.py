@@ -1,4 +1,8 @@
-"""Decides how much of the Definition of Done a log shows to be met."""
+"""Decides how much of the Definition of Done a log shows to be met.
+
+No line stores the date on which it was met, so older logs get a date too, and another cluster
+cannot inherit one.
+"""
 
 import re
 from collections.abc import Mapping, Sequence

@@ -450,9 +450,9 @@ class ServerGuard:
             if node in self._stopped:
                 unit = get_rke2_unit_name(node).removesuffix(".service")
                 start = Fix(f"on {node.name}: sudo systemctl start --no-block {unit}")
-                advice = (
-                    f"; start it {adapt_advice(self.cluster, start)}" if state.is_reachable else ""
-                )
+                # A machine that is powering off still answers for a moment.
+                can_start = state.is_reachable and node not in self._boot_ids_before_power_off
+                advice = f"; start it {adapt_advice(self.cluster, start)}" if can_start else ""
                 drill = "an earlier drill" if node in self._stopped_earlier else "the drill"
                 warnings.append(f"{drill} has left {node.name} stopped{advice}")
             elif has_lost_quorum and state.is_reachable:

@@ -237,7 +237,8 @@ def test_a_stopped_agent_is_awaited_only_once_a_later_run_starts_it(servers, eff
     servers.send(AGENT, effect)
     servers.down = {AGENT}
     first.wait_for_servers(Mock())
-    assert "start --no-block rke2-agent" in first.warnings[-1]
+    assert f"has left {AGENT.name} stopped" in first.warnings[-1]
+    assert ("start --no-block rke2-agent" in first.warnings[-1]) is (effect != "POWER_OFF")
     second = server_guard.ServerGuard(first.cluster, Mock(), Mock(), awaited=first.awaited)
     second.measure_before_test()
     second.admit_commands({AGENT: [CommandEffect.START]})

@@ -6,6 +6,7 @@ import sys
 import pytest
 
 from rke2_acceptance.common.findings.verdicts import Verdict
+from rke2_acceptance.common.workstation.installation import COMMAND
 from selftests.session.suite import environment
 
 
@@ -30,11 +31,12 @@ def test_verdicts_and_markers_are_explained(command, word):
     assert "what to do" in output
 
 
-@pytest.mark.parametrize(("line", "step"), [("status", "status"), ("log show", "show")])
-def test_an_unknown_option_leads_to_the_help_that_lists_the_options(command, line, step):
+@pytest.mark.parametrize("line", ["status", "log show"])
+def test_an_unknown_option_leads_to_the_help_that_lists_the_options(command, monkeypatch, line):
+    monkeypatch.setattr(COMMAND, "log", "rke2-acceptance log")
     status, output, _ = command(f"{line} --zzz")
     assert status == 2
-    assert f" {step} --help`" in output
+    assert f"`rke2-acceptance {line} --help`" in output
 
 
 @pytest.mark.thorough

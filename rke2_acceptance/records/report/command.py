@@ -388,7 +388,11 @@ def build_parser() -> argparse.ArgumentParser:
     parser = ConciseParser(prog=COMMAND.log, description=__doc__)
     commands = parser.add_subparsers(required=True, metavar="COMMAND")
     subparser = commands.add_parser(
-        "status", parents=[common], help="show open problems, due gates and the next command"
+        "status",
+        parents=[common],
+        # The installed command has `status` as a subcommand of its own.
+        prog=f"{COMMAND.log.removesuffix(' log')} status",
+        help="show open problems, due gates and the next command",
     )
     subparser.add_argument(
         "--all",

@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from rke2_acceptance.cluster.inventory.access import API_ONLY, Access
 from rke2_acceptance.cluster.inventory.health_checks import CHECKS, find_check
+from rke2_acceptance.cluster.queries.context import WARNINGS
 from rke2_acceptance.cluster.queries.finding_codes import FindingCode
 from rke2_acceptance.common.findings.verdicts import Verdict
 from rke2_acceptance.common.messages.text import (
@@ -39,7 +40,7 @@ from rke2_acceptance.records.standing.decision import compute_standing
 from rke2_acceptance.records.standing.remaining import find_waiting_phase
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Mapping, Sequence
+    from collections.abc import Collection, Iterable, Mapping, Sequence
     from datetime import datetime
 
     from rke2_acceptance.procedures.model.gate import Step
@@ -104,8 +105,7 @@ def describe_selection(ids: Iterable[str]) -> tuple[str, str]:
     if kind := find_run_kind(selected):
         return kind.name, "check"
     if not phases:
-        is_custom = any("::" in key for key in selected)
-        return "custom checks" if is_custom else _HEALTH_SELECTION, "check"
+        return "custom checks" if are_custom_checks(selected) else _HEALTH_SELECTION, "check"
     # A user's gate can send any command, even if it is not marked as a drill.
     may_make_changes = any(
         gate and (gate.needs_authorization or gate.creates or gate.is_declared)
@@ -113,6 +113,23 @@ def describe_selection(ids: Iterable[str]) -> tuple[str, str]:
     )
     noun = "gate" if may_make_changes else "read-only gate"
     return f"phase{'s' if phases[1:] else ''} {', '.join(phases)}", noun
+
+
+def are_custom_checks(keys: Collection[str]) -> bool:
+    """Return whether the keys include a custom check's node id, and no gate or health check."""
+    has_others = any(gates.find_gate(key) or find_check(key) for key in _list_gate_ids(keys))
+    return not has_others and any("::" in key for key in keys)
+
+
+def count_warnings(records: Iterable[GateRecord]) -> int:
+    """Return the number of warnings. One that a gate repeats on several nodes counts once."""
+    return len(
+        {
+            (record.gate, str(warning))
+            for record in records
+            for warning in as_list(record.facts.get(WARNINGS))
+        }
+    )
 
 
 def _list_gate_ids(keys: Iterable[str]) -> list[str]:
@@ -248,7 +265,7 @@ def _build_success_card(records: Sequence[GateRecord], log: LogState, run: Logge
         card.gate_names = format_gate_names(record for record in records if record.key in verdicts)
     if all(map(is_left_out, records)):
         card.status = CardStatus.INCOMPLETE
-    warning_count = sum(len(as_list(record.facts.get("remarks"))) for record in records)
+    warning_count = count_warnings(records)
     if warning_count and CardStatus.WARN not in gate_verdicts:
         card.headline += f" {format_count(warning_count, 'warning')}."
     card.headline += f" Checked again: {', '.join(added_ids)}." if added_ids else ""

@@ -29,9 +29,11 @@ from rke2_acceptance.session.marks import (
     get_registered_markers,
 )
 from rke2_acceptance.session.order import dependencies, selection
+from rke2_acceptance.session.output.terminal import NOTHING_RUN_MESSAGE
 from rke2_acceptance.session.state import CLUSTER
 
 if TYPE_CHECKING:
+    from collections.abc import Generator
     from pathlib import Path
 
     from rke2_acceptance.cluster.inventory.cluster import Cluster
@@ -40,6 +42,10 @@ if TYPE_CHECKING:
 _RESOLVER: Final[pytest.StashKey[HostResolver]] = pytest.StashKey()
 _TESTINFRA_OPTIONS: Final = ("connection", "sudo", "sudo_user", "ansible_inventory")
 _CHOOSE_HOSTS_HINT: Final = "Choose the hosts with --hosts=NAME,… or @pytest.mark.nodes(…)"
+_NO_TEST_FOUND: Final = (
+    "Nothing ran, because pytest found no test in these paths. Name your files like "
+    "`test_servers.py`, and your functions like `test_rke2_runs`."
+)
 _REFUSE_RETURN_VALUES: Final = pytest.mark.filterwarnings(
     "error::pytest.PytestReturnNotNoneWarning"
 )
@@ -294,6 +300,16 @@ def pytest_itemcollected(item: pytest.Item) -> None:
     """Keep a user's gate from passing if it returns its result instead of asserting it."""
     if (gate := get_gate(item)) and gate.is_declared:
         item.add_marker(_REFUSE_RETURN_VALUES)
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_collection_modifyitems(
+    config: pytest.Config, items: list[pytest.Item]
+) -> Generator[None]:
+    """Prepare the reason why nothing has run, in case the user's paths contain no test."""
+    if not items and invocation.list_custom_paths(config) and _treats_all_tests_as_checks(config):
+        config.stash[NOTHING_RUN_MESSAGE] = _NO_TEST_FOUND
+    return (yield)
 
 
 def register_custom_checks(session: pytest.Session) -> list[pytest.Item]:

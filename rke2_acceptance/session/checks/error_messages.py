@@ -24,6 +24,8 @@ _NO_MESSAGE: Final = "the assertion is false"
 _MESSAGES_WITHOUT_VALUES: Final = frozenset(
     {"assert False", "assert (False)", "assert not True", _NO_MESSAGE}
 )
+# Such a line of pytest's only repeats the condition.
+_BARE_RESULT: Final = re.compile(r" \+ +where (?:True|False) = [\w.]+\(…\)")
 _CALL_IN_WHERE_LINE: Final = re.compile(
     r"(?P<start> \+.*? = )(?P<function>[\w.]+)\(.+\)(?P<attribute>[\w.]*)"
 )
@@ -71,7 +73,8 @@ def format_custom_check_error(
     is_assertion = frames and truncated and isinstance(error, AssertionError)
     if is_assertion and shows_source and (condition := comparisons.format_condition(*frames[-1])):
         if truncated[0] in _MESSAGES_WITHOUT_VALUES:
-            truncated[0] = f"not true: {condition}"
+            details = [line for line in truncated[1:] if not _BARE_RESULT.fullmatch(line)]
+            truncated = [f"not true: {condition}", *details]
         elif not comparison and locations[0] == f"at {tracebacks.format_location(*frames[-1])}":
             # In a report, `assert 1 == 0` alone would not say what was compared.
             locations[0] += f": assert {condition}"

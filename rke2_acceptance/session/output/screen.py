@@ -33,6 +33,8 @@ from rke2_acceptance.records.report.left_out import explain_unmeasured, format_l
 from rke2_acceptance.records.report.run_summary import (
     NOT_DUE,
     VERDICT_ORDER,
+    are_custom_checks,
+    count_warnings,
     describe_selection,
     format_api_outage,
     format_verdict_counts,
@@ -47,7 +49,7 @@ from rke2_acceptance.session.output import run_summary
 from rke2_acceptance.session.state import INVENTORY_SOURCE, REPORT_ERRORS
 
 if TYPE_CHECKING:
-    from collections.abc import Collection, Iterator, Sequence
+    from collections.abc import Iterator, Sequence
 
     from rke2_acceptance.records.applylog.record import GateRecord
     from rke2_acceptance.session.output.live import LiveLine
@@ -151,7 +153,7 @@ def _collapse_rows(records: Sequence[GateRecord], total: str) -> list[str]:
         verdict: [record for record in records if record.verdict is verdict]
         for verdict in VERDICT_ORDER
     }
-    warning_count = sum(len(as_list(record.facts.get(WARNINGS))) for record in records)
+    warning_count = count_warnings(records)
     suffix = f", with {format_count(warning_count, 'warning')}" if warning_count else ""
     names = "; ".join(
         f"{verdict}  {format_gate_names(group, include_nodes=False)}"
@@ -162,12 +164,6 @@ def _collapse_rows(records: Sequence[GateRecord], total: str) -> list[str]:
         names = f"{format_count(len(records), 'row')} not shown"
         suffix += f"; in total {total}" if total else ""
     return [f"  {names}{suffix}"] if records else []
-
-
-def _are_custom_checks(keys: Collection[str]) -> bool:
-    """Return whether the keys include a custom check's node id, and no gate of the runbook."""
-    has_gates = any(gates.find_gate(key.partition("[")[0]) for key in keys)
-    return not has_gates and any("::" in key for key in keys)
 
 
 class Screen:
@@ -208,7 +204,7 @@ class Screen:
             f"{selection}, {format_count(count, noun)}",
             f"operator {run.operator}",
         )
-        if _are_custom_checks(runnable or self._expected_counts):
+        if are_custom_checks(runnable or self._expected_counts):
             selection = format_count(count, f"custom {noun}")
         if run.cluster.is_api_only:
             selection += f", {API_ONLY}"

@@ -37,6 +37,7 @@ _QUESTION: Final = re.compile(
     r"\b(?:command -v|which|type|dpkg-query|dpkg -[ls]|systemctl (?:is-\w+|show|status)) [^;&|\n]*"
 )
 _FILE_QUERY: Final = re.compile(r"\b(?:stat|test|cat|ls|grep) ")
+_MOUNT_TABLE: Final = "/proc/mounts"
 _ONLY_RKE2: Final = (
     "the lab simulates only RKE2, so it lacks files, packages and services that your hosts may have"
 )
@@ -211,9 +212,15 @@ def _explain_gaps_of_check(check: Gate, run: Run) -> Iterator[None]:
             raise InconclusiveError(describe_unsimulated(last)) from None
         if "unknown" in last or any(map(_is_command, last.get("absent", ()))):
             run.add_note(f"{redact(check.id)}: {describe_unsimulated(last).observed}")
-        elif "absent" in last or (last["rc"] and _FILE_QUERY.search(last["command"])):
+        elif "absent" in last or _may_have_missed_file(last):
             run.add_note(_ONLY_RKE2)
         raise
+
+
+def _may_have_missed_file(entry: dict[str, Any]) -> bool:
+    """Return whether a command in the lab's log has found no file, or has listed the mounts."""
+    command = entry["command"]
+    return bool(entry["rc"] and _FILE_QUERY.search(command)) or _MOUNT_TABLE in command
 
 
 def _is_command(absent: str) -> bool:

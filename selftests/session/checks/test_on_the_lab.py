@@ -5,6 +5,7 @@ import re
 
 import pytest
 
+from selftests.advice.commands import status
 from selftests.session.suite import suite
 
 pytestmark = pytest.mark.thorough
@@ -33,6 +34,49 @@ def test_an_unsimulated_argument_names_its_program_once(folder):
     folder.write("def test_parameter(host):\n    assert host.sysctl('vm.ours') == 1\n")
     console = " ".join(folder.run("--lab", "--reports=reports", "test_mine.py").text.split())
     assert "not simulated: sysctl: the lab does not support vm.ours" in console
+
+
+def test_a_missing_mount_gets_the_note_and_no_fragment_of_pytest_is_shown(folder):
+    folder.write(
+        """
+        pytestmark = pytest.mark.nodes("rke-cp01")
+        def test_mount(host):
+            assert host.mount_point("/var/lib/ours").exists
+        def test_tool(host):
+            assert host.exists("our-tool")
+        """
+    )
+    result = folder.run("--lab", "--reports=reports", "test_mine.py")
+    assert "the lab simulates only RKE2" in result.text
+    assert "not true: host.exists(...)" in result.text
+    assert "where False" not in result.text
+
+
+def test_health_checks_are_not_counted_as_custom_ones(folder):
+    folder.write("def test_nodes(cluster):\n    assert cluster.nodes\n")
+    result = folder.run("--lab", "--reports=reports", "-m", "health", "--check=H16", "test_mine.py")
+    assert result.status == 0
+    assert "| health, 2 checks |" in result.text
+    assert "custom check" not in result.text.lower()
+
+
+def test_a_directory_without_a_test_file_says_how_to_name_one(folder):
+    folder.write("def test_nodes(cluster):\n    assert cluster.nodes\n", name="servers.py")
+    result = folder.run("--lab", "--reports=reports", ".")
+    assert result.status == 5
+    assert "Name your files like `test_servers.py`" in result.text
+    assert "rootdir" not in result.text
+
+
+def test_a_failed_check_is_retired_as_the_manual_says(folder):
+    options = ("--lab", "--reports=reports", "test_mine.py")
+    folder.write("def test_ours(host):\n    assert host.file('/etc/ours').exists\n")
+    folder.run(*options)
+    assert "test_ours" in status(folder.path / "reports")
+
+    folder.write("def test_ours(host):\n    pytest.skip('retired: we no longer use it')\n")
+    assert folder.run(*options, "--allow-skips").status == 0
+    assert "test_ours" not in status(folder.path / "reports")
 
 
 def test_checks_say_what_the_lab_lacks_and_the_runbook_can_follow(folder):

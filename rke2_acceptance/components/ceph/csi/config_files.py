@@ -41,7 +41,7 @@ _PLACEHOLDER = re.compile(
     r"<[^<>]*>|\$\{[^{}]*\}|\{\{[^{}]*\}\}|\bx{4,}\b"
     r"|(?<![a-z])(?:replace|change|fill)[-_ ]?(?:me|this|in)(?![a-z])"
     r"|\breplace[-_]with|placeholder"
-    r"|\bto[-_ ]?do\b|\btbd\b|\byour[-_]|\bexample\b"
+    r"|\bto[-_ ]?do\b|\btbd\b|(?<![a-z])your[-_]|\bexample\b"
     r"|00000000-0000-0000-0000-000000000000|\b(?:192\.0\.2|203\.0\.113)\.",
     re.IGNORECASE,
 )
@@ -53,7 +53,8 @@ _KEY_SETTING = re.compile(
 )
 # Words such as `unused`, `base64-encoded` or `SET_BY_HAND`, paths and short blanks are not a key.
 _GENERATED_VALUE = re.compile(
-    r"(?!(?>[Bb]ase64|[a-z_-])++\Z|(?>BASE64|[A-Z_-])++\Z|/[a-z]+/|\w{,4}[xX]{6,}+=*\Z)"
+    r"(?!(?>[Bb]ase64|[a-z_-])++\Z|(?>BASE64|[A-Z_-])++\Z|/[a-z]+/|\w{,4}[xX]{6,}+=*\Z"
+    r"|[a-z]++(?:[/_-][a-z\d]++)++\Z)"
     r"[\w+/=-]{12,}"
 )
 # One address of Ceph's `mon_host`. Brackets group them, as in `[v2:HOST:3300,v1:HOST:6789]`.

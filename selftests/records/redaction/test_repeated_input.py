@@ -37,6 +37,8 @@ ERRORS = [
     "range can't iterate over <@>",
     "`helm template . --namespace a --set <db.login=@ --set b=@>` failed exit status 1",
     'patch: Invalid value: "<map[data:map[db:plumtree] metadata:map[]]>": illegal base64 data',
+    "The order in patch list: [<map[name:A value:@] map[name:A value:b]>] doesn't match $set",
+    "The order in patch list:\n[<map[name:A value:@]>]\n doesn't match $setElementOrder list:",
     'Get "https://registry.example/layer?X-Amz-Signature=<@>&a=1": EOF',
 ]
 """Errors in which `@` stands for a secret, and the text between `<` and `>` must be removed."""

@@ -132,6 +132,12 @@ _HELM_RULES: Final = (
         "valueunstructured",
         is_harmless=_is_plain_value,
     ),
+    # A strategic merge patch with a duplicate variable is refused with its whole list.
+    build_prefix_rule(
+        r"(order in patch list:(?:\s|\\{1,15}n)?\[)(?!redacted)[\s\S]+?"
+        r"(?=\](?:\s|\\{1,15}n){0,2}doesn't match \$|\Z)",
+        "order in patch list",
+    ),
     # A single value often is the explanation, so it is kept if it is plain.
     build_prefix_rule(
         r"((?:(?:Invalid|Unsupported|Duplicate) value:|strconv\.\w{1,12}: parsing|mapping key) "

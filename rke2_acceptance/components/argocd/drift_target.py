@@ -6,12 +6,14 @@ a real workload, so its ConfigMaps qualify only in this cluster's platform names
 
 from __future__ import annotations
 
+import re
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final, TypeAlias
 
 from rke2_acceptance.cluster.queries.findings import Finding, Fix
 from rke2_acceptance.cluster.queries.identities import identify
 from rke2_acceptance.cluster.queries.json_models import parse_optional_time
+from rke2_acceptance.cluster.queries.kube.argocd import ManagedResource
 from rke2_acceptance.cluster.queries.kube.config_map_usage import ConfigMapUsage
 from rke2_acceptance.cluster.queries.results import Unknown, excerpt, value_or_unknown
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
@@ -36,7 +38,7 @@ if TYPE_CHECKING:
     from collections.abc import Iterable
 
     from rke2_acceptance.cluster.inventory.cluster import Cluster
-    from rke2_acceptance.cluster.queries.kube.argocd import IgnoredDifference, ManagedResource
+    from rke2_acceptance.cluster.queries.kube.argocd import IgnoredDifference
     from rke2_acceptance.components.argocd.argocd import ArgoCd
     from rke2_acceptance.components.argocd.inspection import ApplicationInspector
 
@@ -45,6 +47,9 @@ _UNUSED: Final = "no pod uses it"
 _USE_NOT_CHECKED: Final = "its use by pods was not checked, because they cannot be listed"
 _USED: Final = "a pod uses it, and may reload it"
 _USAGES_BY_PREFERENCE: Final = (_UNUSED, _USE_NOT_CHECKED, _USED)
+_ANY_CONFIG_MAP: Final = ManagedResource(kind="ConfigMap")
+_PATH_OUTSIDE_DATA: Final = re.compile(r"/(?!data\b)\w|\.(?!.*\bdata\b)[A-Za-z]")
+"""Matches a JSON pointer or a jq expression that begins with another field than `data`."""
 _Candidate: TypeAlias = "tuple[Application, ManagedResource]"
 
 
@@ -79,6 +84,7 @@ class TargetSearch:
         self._root = root
         self._risks: list[str] = []
         self._has_unsettled_application = False
+        self._syncing: Application | None = None
         self._uncompared: Application | None = None
         self._used_names: dict[str, frozenset[str] | Unknown | None] = {}
         self._inspected: dict[tuple[str, str], Application | None] = {}
@@ -149,7 +155,15 @@ class TargetSearch:
             namespace = get_target_namespace(self._cluster)
             place = "" if self._is_root(application) else f" in {namespace}"
             self.skipped.append(f"{application} manages no ConfigMap{place} that qualifies")
-        elif risks := list_status_risks(application, self.shared_rules):
+            self.skipped += (
+                f"ignoreDifferences in {application} may cover the data of {excerpt(str(item))}"
+                for item in application.status.resources
+                if item.kind == "ConfigMap"
+                and any(_ignores_data(rule, item) for rule in application.spec.ignore_differences)
+            )
+        # The root's risks would also rule out a ConfigMap that is added to it.
+        is_relevant = resources or self._is_root(application)
+        if is_relevant and (risks := list_status_risks(application, self.shared_rules)):
             self._note_risks(application, risks)
             return []
         return [(application, resource) for resource in resources]
@@ -163,6 +177,9 @@ class TargetSearch:
         for child in self.children:
             if obstacle := self._find_obstacle(child):
                 self.skipped.append(f"{excerpt(str(child.resource))} {obstacle}")
+                application = child.application
+                if application and application.is_syncing and self._list_config_maps(application):
+                    self._syncing = application
             elif child.application:
                 candidates += self._list_candidates(child.application)
         return candidates
@@ -209,7 +226,7 @@ class TargetSearch:
             self._note_risks(application, risks)
             return None
         # Output that is empty for some other reason must not count as free of hooks.
-        if not any(manifest.resource.kind == "ConfigMap" for manifest in in_git):
+        if not live or not any(manifest.resource.kind == "ConfigMap" for manifest in in_git):
             reason = "has no ConfigMap in the output of `argocd app manifests`"
             raise build_refusal(application, reason, self._cluster)
         return application
@@ -267,6 +284,11 @@ class TargetSearch:
                 "the refresh may have found a new commit; wait until the Application is Synced "
                 "and idle"
             )
+        elif any(_ignores_data(rule, _ANY_CONFIG_MAP) for rule in self.shared_rules or ()):
+            advice = (
+                "narrow the ignoreDifferences rule in argocd-cm that may cover the data of every "
+                "ConfigMap"
+            )
         elif self._risks:
             advice = (
                 f"add a child Application to Git under {path} that has automated.selfHeal and "
@@ -282,6 +304,8 @@ class TargetSearch:
                 "system namespaces, hooks, and objects that are ignored, not Synced or due for "
                 "pruning are excluded"
             )
+        if self._syncing:
+            advice = f"wait until {self._syncing} has finished its sync, or {advice}"
         finding = Finding(
             f"no ConfigMap of {self._root} or its children can be edited",
             details=details,
@@ -340,8 +364,7 @@ def _is_synced_from_git(resource: ManagedResource) -> bool:
 def _ignores_data(rule: IgnoredDifference, resource: ManagedResource) -> bool:
     """Return whether the `ignoreDifferences` rule may cover the ConfigMap's data."""
     paths = (*rule.json_pointers, *rule.jq_path_expressions)
-    is_elsewhere = (path[1:].startswith(("metadata", "spec", "status")) for path in paths)
-    return rule.matches(resource) and not all(is_elsewhere)
+    return rule.matches(resource) and not all(map(_PATH_OUTSIDE_DATA.match, paths))
 
 
 def get_uneditable_reason(config_map: ConfigMap | None) -> str:

@@ -178,7 +178,10 @@ def test_a_config_map_that_argo_cd_does_not_heal_is_not_chosen(changes):
             {"group": "*", "kind": "*", "name": "first", "jqPathExpressions": [".data.a"]},
             "settings",
         ),
+        ({"kind": "*", "name": "first", "jqPathExpressions": [".spec.a, .data.b"]}, "settings"),
+        ({"kind": "*", "name": "first", "jqPathExpressions": [".. | .a?"]}, "settings"),
         ({"kind": "ConfigMap", "jsonPointers": ["/metadata/labels"]}, "first"),
+        ({"kind": "*", "jqPathExpressions": [".webhooks[]?.clientConfig.caBundle"]}, "first"),
         ({"group": "apps", "kind": "Deployment", "jsonPointers": ["/spec/replicas"]}, "first"),
     ],
 )

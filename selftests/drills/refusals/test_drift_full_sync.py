@@ -125,7 +125,30 @@ def test_the_advice_is_enough_if_a_rule_matches_every_object(hosts):
 
 def test_a_config_map_whose_data_argocd_cm_ignores_is_not_edited(hosts):
     hosts.settings = {f"{RULE_KEY}.ConfigMap": "jsonPointers: [/data/region]"}
-    assert "manages no ConfigMap" in refuse(hosts)
+    assert "narrow the ignoreDifferences rule in argocd-cm" in refuse(hosts)
+
+
+def test_a_rule_of_the_application_that_covers_the_data_is_named(hosts):
+    rule = {"kind": "ConfigMap", "jsonPointers": ["/data/ca.crt"]}
+    hosts.children["web"] = [child({"spec.ignoreDifferences": [rule]})]
+    assert "ignoreDifferences in Application web may cover the data of" in refuse(hosts)
+
+
+def test_empty_live_manifests_do_not_count_as_harmless(hosts):
+    hosts.intercept("--source=live", Reply(""))
+    assert "has no ConfigMap in the output of `argocd app manifests`" in refuse(hosts)
+
+
+def test_a_child_that_is_syncing_gets_the_advice_to_wait(hosts):
+    hosts.children["web"] = [child({f"{LAST_SYNC}.phase": "Running"})]
+    assert "wait until Application web has finished its sync" in refuse(hosts)
+
+
+def test_no_config_map_is_advised_for_a_root_that_has_a_hook(hosts):
+    hosts.set_root_resources(WEB, ROW | {"kind": "Job", "name": "db-migrate", "hook": True})
+    reason = refuse(hosts)
+    assert RUNS_HOOK in reason
+    assert "add a child Application" in reason
 
 
 def test_a_forbidden_argocd_cm_is_reported_as_not_checked(hosts):

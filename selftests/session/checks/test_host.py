@@ -33,7 +33,8 @@ def test_each_control_plane_has_its_verdict(folder):
         if "verdict" in line
     ]
     assert rows[-3:] == [("check", "PASS"), ("check", "FAIL"), ("check", "UNKNOWN")]
-    assert not (folder.path / "reports/.lab/applied").exists(), "the lab must keep its phase"
+    # The lab keeps the CA that the log has seen, but not the complete cluster.
+    assert (folder.path / "reports/.lab/applied").read_text().strip() == "b"
 
 
 def test_nodes_narrows_by_role_and_name(folder):

@@ -14,7 +14,7 @@ from rke2_acceptance.cluster.queries.known_causes import list_causes
 from rke2_acceptance.common.findings.catalog import load_catalog
 from rke2_acceptance.common.findings.repairs import NODE_STOPS, RKE2_STARTS, Effect
 from selftests.project.test_data_loss_census import NOT_FILTERED, WARNINGS, format_string
-from selftests.project.tree import modules, parsed
+from selftests.project.tree import ROOT, modules, parsed
 
 KEYWORD = re.compile(r"role|playbook|rollout|upgrade|[Ss]tart|boot|enable")
 IMPERATIVE = r"(?:^|[.,:;] |\b(?:and|or|then|otherwise) )"
@@ -165,3 +165,12 @@ def test_a_step_is_found_unless_it_declares_its_effect(text, effect):
 )
 def test_other_advice_needs_no_such_declaration(text):
     assert list_undeclared(text, ()) == []
+
+
+def test_no_stop_clause_of_a_roll_tells_the_operator_to_restart_a_node():
+    """A card prints that clause as it is, even if the filter has withheld the restart."""
+    sources = [path.read_text("utf-8") for path in (ROOT / "tests" / "roll").glob("test_*.py")]
+    clauses = re.findall(r'stop="([^"]+)"', "".join(sources))
+    order = re.compile(r"(?:^|\. )(?:Start|Restart|Reboot|Rotate) (?:RKE2|the node)")
+    assert clauses
+    assert list(filter(order.search, clauses)) == []

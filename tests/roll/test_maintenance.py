@@ -158,7 +158,7 @@ def test_installed_version(roll: RollContext) -> None:
 
 @node.gate(
     "restarted",
-    stop="Restart RKE2 on the node.",
+    stop="The roll waits for this node, on which RKE2 still has its old process.",
     kinds=RESTARTS,
     first=True,
 )
@@ -169,7 +169,7 @@ def test_restarted(roll: RollContext) -> None:
 
 @node.gate(
     "rebooted",
-    stop="Reboot the node.",
+    stop="The roll waits for this node, which still has its old boot ID.",
     kinds=[RollKind.REBOOT],
     first=True,
 )
@@ -216,7 +216,7 @@ def test_arguments(roll: RollContext) -> None:
 
 @node.gate(
     "certificates",
-    stop="Rotate the node's certificates again, and leave the other nodes alone until it passes.",
+    stop="The rotation is not complete. Leave the other nodes alone until this one passes.",
     kinds=[RollKind.CERTIFICATES],
     depends_on=["node.restarted"],
     first=True,

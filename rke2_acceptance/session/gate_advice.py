@@ -87,8 +87,11 @@ def find_occasion(run: RunState, attempt: GateAttempt) -> Occasion:
     has_peers = not is_phase or run.graph.rules.is_node_due(
         gate.phase, is_first=False, is_worker=False
     )
+    # A gate of the first phase also runs again on a cluster that was founded long ago.
+    seen = log.current
+    was_founded = not seen.wiped_line and (seen.has_workers or len(seen.applied_servers) > 1)
     return Occasion(
         is_bring_up=is_phase and not log.open_restore,
-        is_founding=not has_peers,
+        is_founding=not (has_peers or was_founded),
         roll=log.rolls.find_open(),
     )

@@ -31,6 +31,8 @@ class Harm(Enum):
     RESETS_ETCD = auto()
     FOUNDS_CLUSTER = auto()
     REVIVES_OLD_CLUSTER = auto()
+    MAY_FOUND_CLUSTER = auto()
+    """This is not measured, so it is only a warning."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -81,6 +83,14 @@ class ServerStarts(Observer):
             data_dir = (server.paths or paths).data_dir
             if has_database is False and _would_found_cluster(settings, data_dir):
                 return _describe_founding(server, unit, data_dir)
+        elif has_database is False and server == self.cluster.first_control_plane:
+            # Only the first server normally has no `server`.
+            reason = (
+                "it has no etcd database, and its settings cannot be read. Without `server`, its "
+                "next start founds a new cluster. Unless you intend that, stop the unit before "
+                "you correct them, because systemd retries a failed start"
+            )
+            return StartHazard(server, unit, Harm.MAY_FOUND_CLUSTER, reason, ())
         if has_database is True and (yield from self._is_unlisted(server)):
             reason = "it has an etcd database, but the running cluster does not list it"
             way_on = (

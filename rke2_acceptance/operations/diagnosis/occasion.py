@@ -15,7 +15,7 @@ class Occasion:
 
     Attributes:
         is_bring_up: Whether a gate of a phase has failed, and no restore is open.
-        is_founding: Whether only the first server is due in that phase.
+        is_founding: Whether only the first server is due in that phase, and no other has joined.
         roll: The open upgrade or maintenance.
     """
 

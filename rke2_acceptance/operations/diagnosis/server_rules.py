@@ -75,7 +75,7 @@ class ServerRules:
         """
         # systemd retries a failed start as soon as a later step has corrected a setting.
         printed = [step for hazard in hazards for step in self._warn(hazard)]
-        forbidden = [hazard.server for hazard in hazards if not self._is_first_start(hazard)]
+        forbidden = [hazard.server for hazard in hazards if not self._only_warns(hazard)]
         is_forbidden = any(not nodes or server in nodes for server in forbidden)
         own_steps = _list_own_steps(steps)
         for index, step in enumerate(own_steps):
@@ -131,7 +131,7 @@ class ServerRules:
     def _warn(self, hazard: StartHazard) -> Iterator[Fix]:
         """Yield the sentence about a hazard, and the ways on."""
         name = hazard.server.name
-        if self._is_first_start(hazard):
+        if self._only_warns(hazard):
             yield ServerNotice(f"Take care on {name}: {hazard.reason}.", Effect.HARMLESS)
             return
         verb = "restart" if hazard.unit.sub == "running" else "start"
@@ -201,6 +201,10 @@ class ServerRules:
         restarts = any(step.effects == {Effect.STOPS_NODE} for step in steps)
         is_due = restarts and _WITH_GATES not in steps and self._list_working(nodes)
         return [_WITH_GATES] if is_due else []
+
+    def _only_warns(self, hazard: StartHazard) -> bool:
+        """Return whether the hazard withholds nothing, because it is unmeasured or intended."""
+        return hazard.harm is Harm.MAY_FOUND_CLUSTER or self._is_first_start(hazard)
 
     def _is_first_start(self, hazard: StartHazard) -> bool:
         """Return whether the bring-up is about to found its cluster on this server."""

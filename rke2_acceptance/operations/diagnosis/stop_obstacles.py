@@ -10,6 +10,7 @@ from rke2_acceptance.cluster.queries.query import or_unknown, run_query
 from rke2_acceptance.cluster.queries.results import ParseError
 from rke2_acceptance.cluster.transport.kube.bastion_kubeconfig import KUBECONFIG_INVENTORY_KEY
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
+from rke2_acceptance.components.nodes.server_ports import ServerPorts
 from rke2_acceptance.components.nodes.start_rules.each_node import list_findings
 from rke2_acceptance.drills.health import DisruptionKind
 from rke2_acceptance.operations.disruption.acceptances import find_acceptance
@@ -29,14 +30,18 @@ ABOUT_PEERS: Final = (Question.QUORUM, Question.API, Question.PORTS)
 ABOUT_SETTINGS: Final = (Question.CONFIGURATION, Question.PREREQUISITES, Question.REJOIN)
 """Whether RKE2 would start again with the files that the server has now."""
 QUESTIONS: Final = (*ABOUT_PEERS, Question.SAME_VERSION, *ABOUT_SETTINGS)
+_GATES_FOR_PORTS: Final = (Question.REJOIN, "before.rejoin")
 
 
 def find_obstacle(
     ctx: Context, server: Node, question: Question, roll: Roll | None
 ) -> Finding | None:
     """Return the first failure among the answers. What cannot be read is no obstacle."""
-    if roll and _is_settled(roll, server, question):
-        return None
+    if roll and server.name in list_nodes_in_transition(roll):
+        if question is Question.PORTS:
+            return _find_blocked_etcd_port(ctx, server, roll)
+        if _is_settled(roll, server, question):
+            return None
     disruption = Disruption(
         [server],
         DisruptionKind.STOP,
@@ -64,15 +69,22 @@ def _are_others_down(ctx: Context, server: Node) -> bool:
     return all(name in nodes and not nodes[name].is_ready for name in others)
 
 
+def _find_blocked_etcd_port(ctx: Context, server: Node, roll: Roll) -> Finding | None:
+    """Return a blocked port for which `next` would stop now. It only warns of other ports."""
+    if not server.runs_etcd:
+        return None
+    answers = ctx.query(ServerPorts).blocked_for_etcd.subquery()
+    for finding in list_findings(run_query(ctx.client, or_unknown(answers))):
+        reason = find_acceptance(roll.accepted, _GATES_FOR_PORTS, finding.where.split(", "))
+        if finding.level is Level.FAIL and reason is None:
+            return finding
+    return None
+
+
 def _is_settled(roll: Roll, server: Node, question: Question) -> bool:
-    """Return whether the roll has let the server go, and has decided this question for it."""
-    if server.name not in list_nodes_in_transition(roll):
-        return False
+    """Return whether the roll, which has let the server go, has decided this question for it."""
     if question is Question.SAME_VERSION:
         # An upgrade restarts the server in order to activate another binary.
         return roll.target is not None
-    if question is Question.PORTS:
-        # `next` has stopped for etcd's ports unless that was accepted, and only warns of others.
-        return True
     is_accepted = find_acceptance(roll.accepted, [question], [server.name]) is not None
     return question in ACCEPTABLE and is_accepted

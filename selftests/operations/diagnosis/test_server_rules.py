@@ -1,5 +1,6 @@
 """Each kind of step that starts or stops a server, in each state in which that does harm."""
 
+import json
 from datetime import UTC, datetime
 
 import pytest
@@ -23,10 +24,13 @@ from rke2_acceptance.operations.diagnosis.stop_obstacles import (
 )
 from rke2_acceptance.operations.disruption.model import Question
 from rke2_acceptance.operations.roll_checks.disruption import measure_for_roll
+from rke2_acceptance.procedures.gates import Phase
 from rke2_acceptance.procedures.rolls.events import EventType, RollKind
 from selftests.operations.health.harness import fault, reply
 from selftests.operations.health.test_outages import remove_member
 from selftests.operations.rolls.harness import serve_roll
+from selftests.passed import pass_all_before
+from selftests.session.suite import suite
 
 pytestmark = pytest.mark.thorough
 
@@ -285,6 +289,22 @@ def test_a_gate_of_the_first_phase_does_not_found_a_second_cluster(lab):
     assert START not in advise(lab, [START], FIRST, FOUNDING)
 
 
+def test_a_log_that_has_seen_the_cluster_rules_out_a_first_start(tmp_path):
+    faults = [
+        *({name: FIRST} for name in ("server-stopped", "etcd-member-down", "api-refused")),
+        {"path-removed": {"host": FIRST, "path": "/var/lib/rancher/rke2/server/db"}},
+        *({"host-down": name} for name in (SECOND, THIRD)),
+    ]
+    scenario = tmp_path / "night.yaml"
+    scenario.write_text(json.dumps({"name": "a power cut", "faults": faults}))
+    reports = pass_all_before(tmp_path / "reports", Phase.W)
+
+    result = suite("--lab", f"--reports={reports}", f"--scenario={scenario}", "--gate=B.5,B.6")
+
+    assert f"Do not start RKE2 on {FIRST}" in result.text
+    assert "systemctl start" not in result.text
+
+
 def test_a_restart_points_to_maintenance_outside_a_bring_up_and_a_roll(lab):
     printed = advise(lab, [RESTART], SECOND)
     assert printed[0] == RESTART
@@ -300,6 +320,7 @@ def test_a_restart_points_to_maintenance_outside_a_bring_up_and_a_roll(lab):
     [
         (Question.SAME_VERSION, RollKind.UPGRADE, {}),
         (Question.PREREQUISITES, RollKind.RESTART, {f"next.prerequisites={SECOND}": "known"}),
+        (Question.PORTS, RollKind.RESTART, {f"next.rejoin={FIRST}": "known"}),
     ],
 )
 def test_what_a_roll_has_decided_for_its_node_is_not_asked_again(lab, question, kind, accepted):
@@ -308,6 +329,25 @@ def test_what_a_roll_has_decided_for_its_node_is_not_asked_again(lab, question, 
     assert RESTART not in advise(lab, [RESTART], SECOND, Occasion(roll=lab.roll))
     lab.record(EventType.RESERVED, SECOND)
     assert advise(lab, [RESTART], SECOND, Occasion(roll=lab.roll)) == (RESTART,)
+
+
+@pytest.mark.parametrize(("port", "is_withheld"), [(2380, True), (10250, False)])
+def test_a_port_of_etcd_that_closes_after_the_reservation_counts(lab, port, is_withheld):
+    lab.open_roll(RollKind.RESTART, gates=())
+    lab.record(EventType.RESERVED, SECOND)
+    lab.apply(fault("port-closed", node=FIRST, port=port))
+    printed = advise(lab, [RESTART], SECOND, Occasion(roll=lab.roll))
+    assert (RESTART not in printed) is is_withheld
+
+
+@pytest.mark.parametrize(("server", "has_warning"), [(FIRST, True), (SECOND, False)])
+def test_a_first_server_without_a_database_and_with_invalid_settings_gets_a_warning(
+    lab, server, has_warning
+):
+    lab.apply(*stop(server), remove_database(server), configure(server, "tls-san: [a"))
+    printed = advise(lab, [CORRECTION, START], server)
+    assert ("founds a new cluster" in printed[0]) is has_warning
+    assert printed[-2:] == (CORRECTION, START)
 
 
 @pytest.mark.parametrize(("server", "is_refused"), [(FIRST, True), (SECOND, False)])

@@ -43,6 +43,19 @@ def test_the_first_sequences_keep_the_invariants():
 
 
 @pytest.mark.thorough
+def test_a_failed_gate_waits_for_the_rest_of_a_skipped_phase_that_has_since_begun():
+    steps = [
+        ("follow_advice",),
+        ("adopt", "'--adopt=c=not done: Ada, no time'"),
+        ("follow_advice",),
+        ("follow_advice",),
+        ("check", "F1.a"),
+        ("run", "--gate=W-1 --authorize=Grace"),
+    ]
+    assert find_violation("running", steps, compares_views=False) == ""
+
+
+@pytest.mark.thorough
 @pytest.mark.extended
 def test_all_other_sequences_keep_the_invariants():
     for seed in range(SEQUENCES_IN_CI, SEQUENCES):

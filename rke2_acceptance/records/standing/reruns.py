@@ -44,9 +44,8 @@ def find_unblocked_failure(
         for status in statuses
         if _holds_back_dependents(status) and evaluator.can_block(status.gate)
     }
-    # The failing gate was admitted once, so it does not wait for a gate that has never run.
     records = (*log.current.records.values(), *log.current.invalidated.values())
-    due_again_ids = open_ids.intersection(record.gate for record in records)
+    recorded_ids = {record.gate for record in records}
     stale_ids = {
         status.gate.id for status in statuses if evaluator.needs_repeat_after_restore(status.key)
     }
@@ -58,6 +57,18 @@ def find_unblocked_failure(
         is_restore_test = gate.phase in graph.rules.whole_steps
         return has_refusal and is_restore_test and not needs_escalation(gate, record, log)
 
+    def waits_for(prerequisite: Gate, failure: GateRecord) -> bool:
+        """Return whether an open prerequisite holds back a gate that was admitted once.
+
+        One that has never run does so only if its phase, which was skipped then, has since begun.
+        """
+        if prerequisite.id not in open_ids:
+            return False
+        later_ids = {record.gate for record in records if (record.seq or 0) > (failure.seq or 0)}
+        return prerequisite.id in recorded_ids or any(
+            gate.id in later_ids for gate in graph.list_step_gates(prerequisite.phase)
+        )
+
     def waits_for_new_nodes(gate: Gate) -> bool:
         """Return whether a drill would repeat a gate for nodes that lack that gate's own checks."""
         gaps = evaluator.list_coverage_gaps(gate) if gate.needs_authorization else []
@@ -68,7 +79,7 @@ def find_unblocked_failure(
         selected = _add_stale_prerequisites(list_gates_to_rerun(record, graph), stale_ids, graph)
         if not any(
             not failing_ids.isdisjoint(graph.get_transitive_prerequisites(gate.id))
-            or any(other.id in due_again_ids for other in graph.list_prerequisites(gate))
+            or any(waits_for(other, record) for other in graph.list_prerequisites(gate))
             or waits_for_new_nodes(gate)
             for gate in selected
         ):

@@ -29,6 +29,7 @@ from rke2_acceptance.records.applylog.explanations import (
 from rke2_acceptance.records.applylog.health.results import list_warnings_to_examine
 from rke2_acceptance.records.applylog.redaction.redact import redact
 from rke2_acceptance.records.applylog.state.drills import find_running_drills
+from rke2_acceptance.records.applylog.step_effects import EFFECTS
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
@@ -193,7 +194,7 @@ class Examiner:
             for cause in attempt.facts.get(CAUSES, ()):
                 if cause.get("hint_label") == "fix" and self.has_open_undo():
                     cause["look"] = _NO_REPAIR
-                    cause["effects"] = [[]]
+                    cause[EFFECTS] = [[]]
         if findings:
             is_inconclusive = isinstance(error, InconclusiveError)
             further = self._explain_gate(attempt, findings, is_inconclusive=is_inconclusive)

@@ -40,7 +40,7 @@ def list_status_risks(
     """Return the risks that the Application itself shows.
 
     Args:
-        application: It must be Synced, or else its objects cannot be told from leftovers.
+        application: It must be Synced, or else its objects look the same as leftovers.
         shared_rules: The `ignoreDifferences` rules in argocd-cm, or None if they cannot be read.
     """
     policy = application.spec.sync_policy

@@ -51,6 +51,7 @@ from rke2_acceptance.components.cilium.connectivity_start import (
     require_cli_with_cis_support,
     require_no_other_test,
 )
+from rke2_acceptance.components.cilium.lan import ALLOW_PROBES
 from rke2_acceptance.components.pods.system_components import CILIUM_TEST_NAMESPACE_PREFIX
 from rke2_acceptance.drills.sandbox.dry_run import DryRunSandbox
 
@@ -443,8 +444,7 @@ def _describe_missing_report(report: ConnectivityReport) -> Finding:
         )
         hint = Hint("correct what that warning reports, because more time would not help")
         if _FAILED_HOST_PROBE.search(report.last_warning):
-            advice = "If a firewall is between the nodes, allow ICMP and TCP 4240."
-            hint = Fix(advice, Effect.HARMLESS)
+            hint = ALLOW_PROBES
     if report.rc == TIMEOUT_STATUS:
         problem = "timed out"
     elif report.rc == KILLED_STATUS:

@@ -61,6 +61,9 @@ if TYPE_CHECKING:
 
 HUBBLE_PORT: Final = 4244
 """The TCP port on which hubble-relay fetches flows from the agents."""
+ALLOW_PROBES: Final = Fix(
+    "If a firewall is between the nodes, allow ICMP and TCP 4240.", Effect.HARMLESS
+)
 CHECK_NATIVE_ROUTES: Final = Fix(
     "check that each node has a route to the other nodes' pod ranges. Cilium adds such a native "
     "route itself only to a node in the same subnet.",

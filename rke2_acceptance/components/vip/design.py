@@ -213,11 +213,7 @@ def _check_node_config(node_config: KeepalivedNodeConfig, cluster: Cluster) -> I
             yield Finding(f"`keepalived -t` reports {excerpt(error)}", level=level)
     if not isinstance(config, KeepalivedConfig):
         return
-    vip_instances = [
-        instance
-        for instance in config.instances
-        if any(address.ip == vip for address in instance.addresses)
-    ]
+    vip_instances = config.list_vip_instances(vip)
     for instance in config.instances:
         # `_check_vrrp_instance` checks the main addresses of the instance with the API's VIP.
         addresses = () if instance in vip_instances else instance.addresses

@@ -120,11 +120,8 @@ class Keepalived(Observer):
         """Return the names of a server's VRRP instances that have the API's VIP."""
         result = yield files.build_cat_request(self.cluster, node, KEEPALIVED_CONF)
         config = yield from self._load_config(node, result)
-        return [
-            instance.name
-            for instance in (config.instances if config else ())
-            if any(address.ip == self.cluster.network.vip for address in instance.addresses)
-        ]
+        instances = config.list_vip_instances(self.cluster.network.vip) if config else []
+        return [instance.name for instance in instances]
 
     def _query_node_config(self, node: str) -> Query[KeepalivedNodeConfig]:
         """Read one server's keepalived setup, and run its check script if that is safe."""

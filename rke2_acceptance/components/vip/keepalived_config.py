@@ -13,7 +13,7 @@ from __future__ import annotations
 import math
 import re
 from dataclasses import dataclass
-from ipaddress import IPv4Interface, IPv6Interface, ip_address, ip_interface
+from ipaddress import IPv4Address, IPv4Interface, IPv6Interface, ip_address, ip_interface
 from typing import TYPE_CHECKING, NamedTuple, TypeVar
 
 from rke2_acceptance.cluster.queries.results import ParseError
@@ -263,6 +263,14 @@ class KeepalivedConfig:
     instances: tuple[VrrpInstance, ...]
     scripts: tuple[CheckScript, ...]
     script_user: str = ""  # This comes from `global_defs`.
+
+    def list_vip_instances(self, vip: IPv4Address | None) -> list[VrrpInstance]:
+        """Return the instances that have the VIP among their main addresses."""
+        return [
+            instance
+            for instance in self.instances
+            if any(address.ip == vip for address in instance.addresses)
+        ]
 
 
 def parse_keepalived_config(statements: tuple[ConfigStatement, ...]) -> KeepalivedConfig:

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Final
 from rke2_acceptance.cluster.inventory.cluster import Role
 from rke2_acceptance.cluster.queries.findings import Fix
 from rke2_acceptance.cluster.queries.host.units import Units
-from rke2_acceptance.cluster.queries.query import or_unknown, run_query
+from rke2_acceptance.cluster.queries.query import or_unknown, run_queries
 from rke2_acceptance.cluster.queries.results import Unknown
 from rke2_acceptance.common.findings.repairs import NODE_STOPS, Edit, Effect, Precondition
 from rke2_acceptance.components.etcd.clusters import MAY_DROP_MEMBER, EtcdClusters
@@ -255,14 +255,11 @@ class ServerRules:
 
     def _query_each(self, queries: dict[Node, Query[T]]) -> dict[Node, T | None]:
         """Run the queries in shared rounds. One that is inconclusive gives None."""
-
-        def query_all() -> Query[dict[Node, T | Unknown]]:
-            return dict((yield {node: or_unknown(query) for node, query in queries.items()}))
-
-        results = run_query(self.ctx.client, query_all())
+        by_name = {node.name: or_unknown(query) for node, query in queries.items()}
+        results = run_queries(self.ctx.client, by_name)
         return {
-            node: None if isinstance(result, Unknown) else result
-            for node, result in results.items()
+            node: None if isinstance(result := results[node.name], Unknown) else result
+            for node in queries
         }
 
 

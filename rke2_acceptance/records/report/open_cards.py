@@ -57,8 +57,5 @@ def build_failure_cards(
 
 def _format_record_date(record: GateRecord, log: LogState) -> str:
     """Return when a result was recorded, and whether etcd has been restored since."""
-    restores = [
-        line.seq for line in (log.current.restore_line, log.current.manual_restore_line) if line
-    ]
-    restored = max(restores, default=0) > (record.seq or 0)
+    restored = log.current.last_restore_seq > (record.seq or 0)
     return f"{record.started:%Y-%m-%d %H:%M}Z{', before the restore' if restored else ''}"

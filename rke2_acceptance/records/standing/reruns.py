@@ -64,10 +64,10 @@ def find_unblocked_failure(
         """
         if prerequisite.id not in open_ids:
             return False
+        if prerequisite.id in recorded_ids:
+            return True
         later_ids = {record.gate for record in records if (record.seq or 0) > (failure.seq or 0)}
-        return prerequisite.id in recorded_ids or any(
-            gate.id in later_ids for gate in graph.list_step_gates(prerequisite.phase)
-        )
+        return any(gate.id in later_ids for gate in graph.list_step_gates(prerequisite.phase))
 
     def waits_for_new_nodes(gate: Gate) -> bool:
         """Return whether a drill would repeat a gate for nodes that lack that gate's own checks."""

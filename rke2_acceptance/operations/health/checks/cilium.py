@@ -34,7 +34,7 @@ from rke2_acceptance.components.cilium.health import (
     Endpoint,
     is_component_pod,
 )
-from rke2_acceptance.components.cilium.lan import CHECK_NATIVE_ROUTES, HUBBLE_PORT
+from rke2_acceptance.components.cilium.lan import ALLOW_PROBES, CHECK_NATIVE_ROUTES, HUBBLE_PORT
 from rke2_acceptance.components.cilium.node_addresses import describe_wrong_addresses
 from rke2_acceptance.components.cilium.release import parse_cilium_config
 from rke2_acceptance.components.cilium.status import (
@@ -63,9 +63,6 @@ _OTHER_CNI: Final = re.compile(r"\b(canal|flannel|calico-node|weave-net|antrea-a
 
 _MAX_IDENTITIES: Final = 65_535
 _AGENTS_CAUSE: Final = f"workload kube-system/{AGENT_DAEMONSET}"
-_ALLOW_PROBES: Final = Fix(
-    "If a firewall is between the nodes, allow ICMP and TCP 4240.", Effect.HARMLESS
-)
 _EXPLAINED_BY: Final = (_AGENTS_CAUSE, API_CAUSE)
 _WAIVABLE_AS_CILIUM: Final = (("H25", "cilium"),)
 _NOT_A_TRANSITION: Final = re.compile(r"BackOff|Err|Invalid|OOMKilled")
@@ -455,7 +452,7 @@ def _check_pod_network(ctx: HealthContext) -> Iterator[Finding]:
             ),
             fix=(
                 *([get_repair("H25.node-address")] if mismatch else ()),
-                _ALLOW_PROBES,
+                ALLOW_PROBES,
                 Fix(
                     "also allow the tunnel there (by default UDP 8472, or 6081 with Geneve).",
                     Effect.HARMLESS,

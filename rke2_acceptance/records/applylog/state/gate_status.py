@@ -266,10 +266,7 @@ class StatusEvaluator:
         records = self._historical
         latest = adopted.seq or 0
         first = records.adoption_seqs.get(adopted.key, latest)
-        restores = [
-            line.seq for line in (records.restore_line, records.manual_restore_line) if line
-        ]
-        return min(latest, max([first, *restores]))
+        return min(latest, max(first, records.last_restore_seq))
 
     def list_pin_failures(self, keys: Sequence[str]) -> list[str]:
         """Return the gates among or before these that failed only because of a pinned version.

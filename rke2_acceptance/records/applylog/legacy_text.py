@@ -54,6 +54,9 @@ _HAZARD_PATTERNS: Final = {
     Cause.EXPOSED_KEY: "tracked the join token|(token|config) has mode (?![0-7]+00$)",
 }
 _SPLIT_ETCD: Final = re.compile(r"(there are \d+|\d+ separate) etcd clusters")
+_STEP_IN_STOP_CLAUSE: Final = re.compile(
+    r"Restart RKE2 on the node\.|Reboot the node\.|Rotate the node's certificates again"
+)
 
 
 def parse_copy_location(text: str) -> tuple[str | None, str]:
@@ -90,6 +93,11 @@ def shows_split_etcd(record: GateRecord) -> bool:
     """Return whether it found several etcd clusters. Health's rows have no field for that."""
     texts = (str(entry.get(_OBSERVED_KEY)) for entry in list_finding_entries(record))
     return Cause.ETCD_SPLIT in list_hazards(record) or any(map(_SPLIT_ETCD.match, texts))
+
+
+def has_step_in_stop_clause(record: GateRecord) -> bool:
+    """Return whether the clause says to start or restart something, as some did up to 0.10."""
+    return bool(_STEP_IN_STOP_CLAUSE.match(record.stop or ""))
 
 
 def has_interrupted_result(record: GateRecord) -> bool:

@@ -18,6 +18,7 @@ from rke2_acceptance.records.applylog.explanations import CAUSES, EXPLANATIONS
 from rke2_acceptance.records.applylog.health.results import RESULTS
 from rke2_acceptance.records.applylog.legacy_text import (
     get_finding_codes,
+    has_step_in_stop_clause,
     list_finding_entries,
     shows_split_etcd,
 )
@@ -67,6 +68,8 @@ def hide_stored_steps(record: GateRecord) -> GateRecord:
         found["findings"] = [
             _hide_in_hint({**entry, "code": code} if code else entry) for entry, code in entries
         ]
+        if has_step_in_stop_clause(record):
+            record = replace(record, stop=None)
     return replace(record, summary=summary, facts=facts, found=found)
 
 

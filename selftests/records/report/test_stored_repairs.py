@@ -104,6 +104,20 @@ def test_a_restart_is_replaced_by_the_command_that_measures_again(build):
     assert RESTART in " ".join(own_card.rows["fix"])
 
 
+@pytest.mark.parametrize(
+    ("clause", "is_shown"),
+    [
+        ("Restart RKE2 on the node.", False),
+        ("Reboot the node.", False),
+        ("Rotate the node's certificates again, and leave the other nodes alone.", False),
+        ("Restart no other server until this one has the new key.", True),
+    ],
+)
+def test_a_step_in_the_stop_clause_of_an_earlier_release_is_hidden(clause, is_shown):
+    record = replace(build_gate([RESTART], "node.restarted"), stop=clause)
+    assert hide_stored_steps(record).stop == (clause if is_shown else None)
+
+
 @pytest.mark.parametrize("effect", Effect)
 def test_only_a_step_that_can_harm_the_cluster_is_hidden(effect):
     step = Fix("Do it.", effect)

@@ -154,6 +154,12 @@ class Startup(Observer):
         return parse_settings(node, unit, files)
 
     @query
+    def settings_without_invalid_files(self, node: Node) -> Query[StartupSettings]:
+        """Return the settings that remain if each file that cannot be parsed is left out."""
+        unit, files = yield from self.sources.subquery(node)
+        return parse_settings(node, unit, filter(_can_parse, files))
+
+    @query
     def sources(self, node: Node) -> Query[tuple[UnitSettings, list[PrivateFile]]]:
         """Return the unit's settings, and the configuration files in the order of their use."""
         read = self.observer_for(PrivateFiles).read
@@ -282,6 +288,15 @@ def parse_settings(node: Node, unit: UnitSettings, files: Iterable[PrivateFile])
         origins[key] = f"the ExecStart of {unit_name}"
     known = {key: items for key, items in values.items() if key in get_known_keys(node)}
     return StartupSettings(unit, configs, from_files, known, origins)
+
+
+def _can_parse(file: PrivateFile) -> bool:
+    """Return whether the configuration file is readable and valid."""
+    try:
+        parse_config_file(file)
+    except InconclusiveError:
+        return False
+    return True
 
 
 def check_ignored_keys(node: Node, startup: StartupSettings) -> Iterator[Finding]:

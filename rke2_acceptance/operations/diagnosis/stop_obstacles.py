@@ -13,7 +13,7 @@ from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.components.nodes.server_ports import ServerPorts
 from rke2_acceptance.components.nodes.start_rules.each_node import list_findings
 from rke2_acceptance.drills.health import DisruptionKind
-from rke2_acceptance.operations.disruption.acceptances import find_acceptance
+from rke2_acceptance.operations.disruption.acceptances import find_acceptance, list_accepted_names
 from rke2_acceptance.operations.disruption.assessment import measure
 from rke2_acceptance.operations.disruption.model import Disruption, Question
 from rke2_acceptance.operations.disruption.policy import ACCEPTABLE, Response
@@ -30,7 +30,6 @@ ABOUT_PEERS: Final = (Question.QUORUM, Question.API, Question.PORTS)
 ABOUT_SETTINGS: Final = (Question.CONFIGURATION, Question.PREREQUISITES, Question.REJOIN)
 """Whether RKE2 would start again with the files that the server has now."""
 QUESTIONS: Final = (*ABOUT_PEERS, Question.SAME_VERSION, *ABOUT_SETTINGS)
-_GATES_FOR_PORTS: Final = (Question.REJOIN, "before.rejoin")
 
 
 def find_obstacle(
@@ -74,8 +73,9 @@ def _find_blocked_etcd_port(ctx: Context, server: Node, roll: Roll) -> Finding |
     if not server.runs_etcd:
         return None
     answers = ctx.query(ServerPorts).blocked_for_etcd.subquery()
+    names = list_accepted_names(Question.REJOIN)
     for finding in list_findings(run_query(ctx.client, or_unknown(answers))):
-        reason = find_acceptance(roll.accepted, _GATES_FOR_PORTS, finding.where.split(", "))
+        reason = find_acceptance(roll.accepted, names, finding.where.split(", "))
         if finding.level is Level.FAIL and reason is None:
             return finding
     return None
@@ -86,5 +86,5 @@ def _is_settled(roll: Roll, server: Node, question: Question) -> bool:
     if question is Question.SAME_VERSION:
         # An upgrade restarts the server in order to activate another binary.
         return roll.target is not None
-    is_accepted = find_acceptance(roll.accepted, [question], [server.name]) is not None
-    return question in ACCEPTABLE and is_accepted
+    reason = find_acceptance(roll.accepted, list_accepted_names(question), [server.name])
+    return question in ACCEPTABLE and reason is not None

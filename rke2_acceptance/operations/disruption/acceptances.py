@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import shlex
 from fnmatch import fnmatchcase
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Final
 
 from rke2_acceptance.cluster.queries.findings import (
     Finding,
@@ -14,6 +14,18 @@ from rke2_acceptance.cluster.queries.findings import (
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Mapping, Sequence
+
+_SAME_IN_EVERY_STEP: Final = frozenset({"checks", "network"})
+
+
+def list_accepted_names(gate_id: str) -> list[str]:
+    """Return the names under which a failure of a roll's gate may have been accepted.
+
+    What was accepted before the first node holds when it is measured again for each node.
+    """
+    step, _, name = gate_id.partition(".")
+    is_repeated = step == "next" or name in _SAME_IN_EVERY_STEP
+    return [gate_id, f"before.{name}"] if is_repeated else [gate_id]
 
 
 def find_acceptance(

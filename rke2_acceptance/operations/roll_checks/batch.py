@@ -27,7 +27,7 @@ from rke2_acceptance.common.messages.text import (
     format_first_names,
     sanitize,
 )
-from rke2_acceptance.operations.disruption.acceptances import find_acceptance
+from rke2_acceptance.operations.disruption.acceptances import find_acceptance, list_accepted_names
 from rke2_acceptance.operations.roll_checks import preflight
 from rke2_acceptance.operations.roll_checks.baseline import query_workloads, read_nodes, read_pods
 from rke2_acceptance.operations.roll_checks.plans import find_drained_nodes
@@ -460,5 +460,5 @@ class _Batch:
 
     def _is_accepted(self, gate: str, location: str) -> bool:
         """Return whether the operator has accepted this problem for a node that goes alone."""
-        names = [f"before.{gate}", f"next.{gate}"]
+        names = list_accepted_names(f"next.{gate}")
         return find_acceptance(self._roll.state.accepted, names, [location]) is not None

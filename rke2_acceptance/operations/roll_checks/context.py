@@ -28,7 +28,11 @@ from rke2_acceptance.common.findings.catalog.policy import Policy
 from rke2_acceptance.common.messages.text import sanitize
 from rke2_acceptance.components.etcd.majority import count_quorum
 from rke2_acceptance.operations.diagnosis.causes import ETCD_QUORUM_CAUSE
-from rke2_acceptance.operations.disruption.acceptances import find_acceptance, offer_acceptance
+from rke2_acceptance.operations.disruption.acceptances import (
+    find_acceptance,
+    list_accepted_names,
+    offer_acceptance,
+)
 from rke2_acceptance.operations.health import registry
 from rke2_acceptance.operations.health.context import HealthContext
 from rke2_acceptance.procedures.rolls.state import NodeStatus
@@ -46,7 +50,6 @@ RollCheck: TypeAlias = Callable[["RollContext"], Query[Findings]]
 
 _PINS_OF_RKE2: Final = frozenset({"rke2", "kubernetes", "etcd"})
 _MAX_SENTENCE_LENGTH: Final = 600
-_SAME_IN_EVERY_STEP: Final = frozenset({"checks", "network"})
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -187,10 +190,7 @@ class RollContext(Context):
             for entry, reason in self.state.accepted.items()
             if "=" in entry or not by_name_only
         }
-        step, _, name = self.check.partition(".")
-        # What was accepted before the first node holds when it is measured again for each node.
-        is_repeated = step == "next" or name in _SAME_IN_EVERY_STEP
-        gate_ids = [self.check, f"before.{name}"] if is_repeated else [self.check]
+        gate_ids = list_accepted_names(self.check)
         remaining = []
         for finding in findings:
             parts = Finding(finding)

@@ -63,6 +63,11 @@ def stop(node):
     return [fault(name, node=node) for name in ("server-stopped", "etcd-member-down")]
 
 
+def write_invalid_file(world):
+    path = "/etc/rancher/rke2/config.yaml.d/10-invalid.yaml"
+    world.hosts[SECOND].files.add_file(path, b"tls-san: [a\n", 0o600)
+
+
 def remove_database(node):
     return fault("path-removed", host=node, path="/var/lib/rancher/rke2/server/db")
 
@@ -86,6 +91,11 @@ OBSTACLES = {
 """What keeps the second server from restarting, and the words that name it."""
 HAZARDS = {
     "a reset is set": (SECOND, [*stop(SECOND), configure(SECOND, "cluster-reset: true")], "reset"),
+    "a reset is set beside an invalid file": (
+        SECOND,
+        [*stop(SECOND), configure(SECOND, "cluster-reset: true"), write_invalid_file],
+        "would reset etcd",
+    ),
     "no database": (FIRST, [*stop(FIRST), remove_database(FIRST)], "founds a new cluster"),
     "not listed": (THIRD, [*remove_member(THIRD), fault("server-stopped", node=THIRD)], "H10"),
 }
@@ -305,6 +315,21 @@ def test_a_log_that_has_seen_the_cluster_rules_out_a_first_start(tmp_path):
     assert "systemctl start" not in result.text
 
 
+@pytest.mark.parametrize("has_database", [True, False])
+def test_a_server_that_must_not_start_is_not_enabled_either(tmp_path, has_database):
+    faults = [{name: FIRST} for name in ("server-stopped", "server-disabled")]
+    if not has_database:
+        faults.append({"path-removed": {"host": FIRST, "path": "/var/lib/rancher/rke2/server/db"}})
+    scenario = tmp_path / "night.yaml"
+    scenario.write_text(json.dumps({"name": "a disabled server", "faults": faults}))
+    options = ["--lab", f"--reports={tmp_path}/reports", f"--scenario={scenario}"]
+
+    result = suite("health", "H13", *options, is_command=True)
+
+    assert "will not start at boot" in result.text
+    assert ("systemctl enable" in result.text) is has_database
+
+
 def test_a_restart_points_to_maintenance_outside_a_bring_up_and_a_roll(lab):
     printed = advise(lab, [RESTART], SECOND)
     assert printed[0] == RESTART
@@ -320,7 +345,9 @@ def test_a_restart_points_to_maintenance_outside_a_bring_up_and_a_roll(lab):
     [
         (Question.SAME_VERSION, RollKind.UPGRADE, {}),
         (Question.PREREQUISITES, RollKind.RESTART, {f"next.prerequisites={SECOND}": "known"}),
+        (Question.PREREQUISITES, RollKind.RESTART, {f"before.prerequisites={SECOND}": "known"}),
         (Question.PORTS, RollKind.RESTART, {f"next.rejoin={FIRST}": "known"}),
+        (Question.PORTS, RollKind.RESTART, {f"before.rejoin={FIRST}": "known"}),
     ],
 )
 def test_what_a_roll_has_decided_for_its_node_is_not_asked_again(lab, question, kind, accepted):

@@ -170,7 +170,8 @@ def _check_unit(ctx: HealthContext, node: Node, unit: Unit, cause: str) -> Itera
     """Yield findings if the systemd unit is stopped, is disabled or restarts too often."""
     stopped = partial(check_unit_running, unit, node.name)
     explanations = []
-    if node.runs_etcd and cause == node_cause(node.name):
+    runs_etcd = node.runs_etcd and cause == node_cause(node.name)
+    if runs_etcd:
         # RKE2 exits when it cannot use etcd, and servers that are down together are one outage.
         if ctx.cluster.is_partial or ctx.cluster.etcd_nodes[1:]:
             explanations.append(causes.ETCD_QUORUM_CAUSE)
@@ -188,12 +189,14 @@ def _check_unit(ctx: HealthContext, node: Node, unit: Unit, cause: str) -> Itera
     )
     # `enabled-runtime` is stored in /run, so it does not survive a reboot.
     if unit.load == "loaded" and unit.file_state != "enabled":
+        # The next boot would start a server that someone may have stopped for a good reason.
+        effect = Effect.STARTS_RKE2 if runs_etcd and stopped() else Effect.HARMLESS
         yield Finding(
             f"{unit.name} is {unit.file_state or 'not enabled'}, so it will not start at boot",
             code="H13.disabled",
             where=node.name,
             urgency=Urgency.AT_RISK,
-            fix=(Fix(f"on {node.name}: sudo systemctl enable {unit.name}", Effect.HARMLESS),),
+            fix=(Fix(f"on {node.name}: sudo systemctl enable {unit.name}", effect),),
         )
     if unit.restarts is None:
         message = f"systemd does not report NRestarts for {unit.name}"

@@ -2,6 +2,7 @@
 
 import base64
 import json
+import re
 import select
 import socket
 import socketserver
@@ -53,6 +54,11 @@ class Reply:
     body: bytes = json.dumps(VERSION).encode()
     content_type: str = "application/json"
     headers: dict = field(default_factory=dict)
+
+
+def repr_without_certificates(value):
+    """Return the `repr` without certificates, whose random text may contain any short word."""
+    return re.sub(r"-----BEGIN CERTIFICATE-----[^-]*", "", repr(value))
 
 
 def encode(data):

@@ -54,4 +54,5 @@ def test_a_mistake_gets_its_repair(kubeconfig_site, server, error, expected, mis
     kubeconfig = kubeconfig_site.load({"server": server})
     finding = describe_server_failure(kubeconfig, kubeconfig.credentials.initial, error)
     assert expected in redact("\n".join(finding.fix))
-    assert misleading not in finding
+    # The path has a random part, which may contain any short word.
+    assert misleading not in finding.replace(kubeconfig.where, "")

@@ -24,6 +24,7 @@ from selftests.cluster.transport.kubeconfig_site import (
     encode,
     get,
     print_credential,
+    repr_without_certificates,
 )
 from selftests.cluster.transport.pki import Authority, kubeconfig
 
@@ -402,7 +403,7 @@ def test_the_suite_reaches_the_expected_server_as_the_expected_user(
     result = get(site.connect(loaded))
     assert isinstance(result, HttpResponse), result
     assert site.seen == [expected]
-    assert "hush" not in repr(loaded)
+    assert "hush" not in repr_without_certificates(loaded)
 
 
 @pytest.mark.external

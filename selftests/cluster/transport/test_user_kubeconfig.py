@@ -15,7 +15,14 @@ from rke2_acceptance.cluster.transport.errors import TransportError
 from rke2_acceptance.cluster.transport.kube.kubeconfig import AdminCertificate
 from rke2_acceptance.cluster.transport.kube.urls import get_environment_proxy, parse_url
 from rke2_acceptance.cluster.transport.kube.user_kubeconfig import load_user_kubeconfig
-from selftests.cluster.transport.kubeconfig_site import TOKEN, V1, V1BETA1, encode, get
+from selftests.cluster.transport.kubeconfig_site import (
+    TOKEN,
+    V1,
+    V1BETA1,
+    encode,
+    get,
+    repr_without_certificates,
+)
 from selftests.cluster.transport.pki import Authority
 
 ALICE = Authority().issue("alice")
@@ -55,7 +62,7 @@ def test_the_result_describes_the_context_without_its_secrets(site):
     assert kubeconfig.credentials.initial.certificate == site.alice.certificate.decode()
     assert kubeconfig.warnings == ()
     assert {TOKEN, "hushword", site.alice.key.decode()} <= set(site.secrets)
-    assert "hush" not in repr(kubeconfig)
+    assert "hush" not in repr_without_certificates(kubeconfig)
     assert "PRIVATE KEY" not in repr(kubeconfig)
 
 

@@ -1,6 +1,7 @@
 """Whole runs of health that have only a kubeconfig."""
 
 import json
+import re
 import shlex
 
 import pytest
@@ -155,9 +156,10 @@ def test_a_certificate_check_runs_only_while_it_has_something_to_report(health, 
 
     assert list_statuses(post_warning(LEAF, (ADMIN, SOON, 2))) == {"H1": "FAIL", "H36": "PASS"}
     # The lack of a warning proves nothing, so H1 does not pass, but its finding is closed.
-    assert "H1" in run("status").screen
+    # Whole words are compared, because the random name of a directory may contain the id.
+    assert re.search(r"\bH1\b", run("status").screen)
     assert list_statuses() == {"H36": "PASS"}
-    assert "H1" not in run("status").screen
+    assert not re.search(r"\bH1\b", run("status").screen)
     assert list_statuses(fault("api-forbids", request="/events")) == {"H36": "PASS"}
 
 

@@ -3,6 +3,7 @@
 import pytest
 
 from rke2_acceptance.lab.components.rolls import installer, operator
+from rke2_acceptance.lab.model.provision import get_join_secret
 from rke2_acceptance.operations.roll_checks.encryption_key import find_rotated_server
 from rke2_acceptance.operations.roll_checks.maintenance import SAVED_STATE
 from rke2_acceptance.procedures.rolls.events import EventType
@@ -45,7 +46,9 @@ def test_a_restart_needs_a_new_process_with_the_configured_arguments(tmp_path):
         assert all(f"`{key}`" in message for key in ("tls-san", "selinux"))
         outputs = [getattr(result, "stdout", b"") for result in roll.lab.client.pop_evidence()]
         assert outputs
-        assert not any(b"hunter2" in output or b"K10" in output for output in outputs)
+        # A token's prefix alone would not do, because it occurs in some random certificates.
+        secrets = (b"hunter2", get_join_secret(roll.lab.lab.world).encode(), b"::server:")
+        assert [secret for secret in secrets if secret in b"\n".join(outputs)] == []
 
 
 def test_a_change_counts_from_the_reservation_or_else_from_the_opening(tmp_path):

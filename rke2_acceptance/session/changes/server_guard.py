@@ -412,8 +412,14 @@ class ServerGuard:
         return [
             f"{node.name} still runs, although the drill sent a command that may power it off"
             for node, boot_id in self._boot_ids_before_power_off.items()
-            if node not in self._absent and self._read_boot_id(node) == boot_id
+            if node not in self._absent and self._may_have_boot_id(node, boot_id)
         ]
+
+    def _may_have_boot_id(self, node: Node, boot_id: str) -> bool:
+        """Return whether the node has this boot ID, or has fallen silent since it was healthy."""
+        present = self._read_boot_id(node)
+        # The next poll reports a node that went off between the two reads of this one.
+        return node in self._healthy if isinstance(present, Unknown) else present == boot_id
 
     def _list_new_cordons(self) -> list[str]:
         """Describe each node that was schedulable before the test, and is cordoned now."""

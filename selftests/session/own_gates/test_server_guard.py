@@ -219,12 +219,14 @@ def test_an_agent_whose_power_off_is_still_to_come_gets_a_note(servers, boot_id,
     assert servers.guard.warnings == []
 
 
-def test_an_agent_that_goes_off_after_the_test_has_ended_gets_a_warning(servers):
+@pytest.mark.parametrize("boot_id", ["old", Unknown("it went off just after its health was read")])
+def test_an_agent_that_goes_off_after_the_test_has_ended_gets_a_warning(servers, boot_id):
     guard = servers.guard
     limits = replace(guard.cluster.limits, server_stop=60.0, reboot=60.0, vip_poll=0.001)
     guard.cluster = replace(guard.cluster, limits=limits)
     guard.measure_before_test()
     servers.send(AGENT, "POWER_OFF")
+    servers.boot_id = boot_id
     guard.wait_for_servers(lambda *_: servers.down.add(AGENT))
     assert guard.warnings[0].startswith(f"the drill has left {AGENT.name} stopped")
     guard.add_note.assert_not_called()

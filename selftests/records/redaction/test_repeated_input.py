@@ -39,6 +39,7 @@ ERRORS = [
     'patch: Invalid value: "<map[data:map[db:plumtree] metadata:map[]]>": illegal base64 data',
     "The order in patch list: [<map[name:A value:@] map[name:A value:b]>] doesn't match $set",
     "The order in patch list:\n[<map[name:A value:@]>]\n doesn't match $setElementOrder list:",
+    "error when patching: map: map[<value:@>] does not contain declared merge key: name",
     'Get "https://registry.example/layer?X-Amz-Signature=<@>&a=1": EOF',
 ]
 """Errors in which `@` stands for a secret, and the text between `<` and `>` must be removed."""

@@ -138,6 +138,11 @@ _HELM_RULES: Final = (
         r"(?=\](?:\s|\\{1,15}n){0,2}doesn't match \$|\Z)",
         "order in patch list",
     ),
+    # The same kind of patch is refused with the value of a variable that has no name.
+    build_prefix_rule(
+        r"(map: map\[)(?!redacted)[\s\S]{1,4096}?(?=\] does not contain declared merge key)",
+        "declared merge key",
+    ),
     # A single value often is the explanation, so it is kept if it is plain.
     build_prefix_rule(
         r"((?:(?:Invalid|Unsupported|Duplicate) value:|strconv\.\w{1,12}: parsing|mapping key) "

@@ -314,6 +314,8 @@ INVENTED_KEY = "AQCAO7FqAAAAABAAbm90IGEgcmVhbCBrZXkhIQ=="
         ("AQD_REDACTED_==", "PASS"),
         ("AQ__YOUR_KEY_HERE__==", "PASS"),
         ("secret/ceph/k8s-csi", "PASS"),
+        ("secret/ceph/userKey", "PASS"),
+        ("kv2/ceph/userkey", "PASS"),
         ("stored-in-1password", "PASS"),
         ("base64-encoded", "PASS"),
         (INVENTED_KEY, "FAIL"),

@@ -54,7 +54,7 @@ _KEY_SETTING = re.compile(
 # Words such as `unused`, `base64-encoded` or `SET_BY_HAND`, paths and short blanks are not a key.
 _GENERATED_VALUE = re.compile(
     r"(?!(?>[Bb]ase64|[a-z_-])++\Z|(?>BASE64|[A-Z_-])++\Z|/[a-z]+/|\w{,4}[xX]{6,}+=*\Z"
-    r"|[a-z]++(?>[/_-][a-z\d]++)++\Z)"
+    r"|[a-z]++\d?(?>[/_-][a-z\d]++(?>[A-Z][a-z]++)?)++\Z)"
     r"[\w+/=-]{12,}"
 )
 # One address of Ceph's `mon_host`. Brackets group them, as in `[v2:HOST:3300,v1:HOST:6789]`.

@@ -14,12 +14,14 @@ from rke2_acceptance.components.nodes.path_lookup import PathLookupClient
 from rke2_acceptance.operations.diagnosis.advice import prepare_advice, refer_to_role
 from rke2_acceptance.operations.diagnosis.occasion import Occasion
 from rke2_acceptance.operations.diagnosis.repair_filter import filter_examined_repair
+from rke2_acceptance.procedures.gates import Phase, find_gate
 from rke2_acceptance.procedures.model.run_kinds import find_run_kind
 from rke2_acceptance.records.applylog.health.results import RESULTS
 from rke2_acceptance.session.restore.ended import find_open_restore
 
 if TYPE_CHECKING:
     from rke2_acceptance.records.applylog.explanations import Explanation
+    from rke2_acceptance.records.applylog.state.valid_records import ValidRecords
     from rke2_acceptance.session.outcomes import GateAttempt
     from rke2_acceptance.session.run_state import RunState
 
@@ -89,9 +91,23 @@ def find_occasion(run: RunState, attempt: GateAttempt) -> Occasion:
     )
     # A gate of the first phase also runs again on a cluster that was founded long ago.
     seen = log.current
-    was_founded = not seen.wiped_line and (seen.has_workers or len(seen.applied_servers) > 1)
+    was_founded = seen.has_workers or len(seen.applied_servers) > 1
+    is_new = _has_started_over(seen) if seen.wiped_line else not was_founded
     return Occasion(
         is_bring_up=is_phase and not log.open_restore,
-        is_founding=not (has_peers or was_founded),
+        is_founding=is_new and not has_peers,
         roll=log.rolls.find_open(),
     )
+
+
+def _has_started_over(seen: ValidRecords) -> bool:
+    """Return whether the operator has begun again with phase 0 since the data was lost.
+
+    The loss alone does not show that intention, because the servers' disks may be unmounted.
+    """
+    since_loss = (
+        find_gate(record.gate)
+        for record in seen.records.values()
+        if (record.seq or 0) > seen.last_identified_seq
+    )
+    return any(gate and gate.phase is Phase.ZERO for gate in since_loss)

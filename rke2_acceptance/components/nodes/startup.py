@@ -69,6 +69,7 @@ if TYPE_CHECKING:
 RESTORE_GUARD_FILE: Final = "91-rke2-restore.conf"
 """The drop-in with which a gated restore keeps RKE2 from starting out of turn."""
 _UNIT_DIRECTORY: Final = "/etc/systemd/system"
+_RESET_LINE: Final = re.compile(rb"""(?im)^[ \t]*+cluster-reset[ \t]*+:[ \t]*+["']?true\b""")
 
 
 @dataclass(frozen=True, slots=True)
@@ -154,10 +155,10 @@ class Startup(Observer):
         return parse_settings(node, unit, files)
 
     @query
-    def settings_without_invalid_files(self, node: Node) -> Query[StartupSettings]:
-        """Return the settings that remain if each file that cannot be parsed is left out."""
+    def settings_for_reset(self, node: Node) -> Query[StartupSettings]:
+        """Return the settings, with only the `cluster-reset` of a file that cannot be parsed."""
         unit, files = yield from self.sources.subquery(node)
-        return parse_settings(node, unit, filter(_can_parse, files))
+        return parse_settings(node, unit, map(_reduce_if_invalid, files))
 
     @query
     def sources(self, node: Node) -> Query[tuple[UnitSettings, list[PrivateFile]]]:
@@ -290,13 +291,14 @@ def parse_settings(node: Node, unit: UnitSettings, files: Iterable[PrivateFile])
     return StartupSettings(unit, configs, from_files, known, origins)
 
 
-def _can_parse(file: PrivateFile) -> bool:
-    """Return whether the configuration file is readable and valid."""
+def _reduce_if_invalid(file: PrivateFile) -> PrivateFile:
+    """Return the configuration file if it can be parsed, and else only its line for a reset."""
     try:
         parse_config_file(file)
     except InconclusiveError:
-        return False
-    return True
+        line = _RESET_LINE.search(file.data)
+        return PrivateFile(file.path, b"cluster-reset: true" if line else b"")
+    return file
 
 
 def check_ignored_keys(node: Node, startup: StartupSettings) -> Iterator[Finding]:

@@ -96,6 +96,11 @@ HAZARDS = {
         [*stop(SECOND), configure(SECOND, "cluster-reset: true"), write_invalid_file],
         "would reset etcd",
     ),
+    "a reset is set in an invalid file": (
+        SECOND,
+        [*stop(SECOND), configure(SECOND, "cluster-reset: true\ntls-san: [a")],
+        "would reset etcd",
+    ),
     "no database": (FIRST, [*stop(FIRST), remove_database(FIRST)], "founds a new cluster"),
     "not listed": (THIRD, [*remove_member(THIRD), fault("server-stopped", node=THIRD)], "H10"),
 }
@@ -229,6 +234,12 @@ def test_an_api_server_that_cannot_be_asked_is_down_only_if_its_node_is(lab, sta
     assert ("the last API server" in printed[0]) is is_last
 
 
+@pytest.mark.parametrize("line", ["# cluster-reset: true", "cluster-reset: false"])
+def test_an_invalid_file_without_a_reset_does_not_withhold_a_start(lab, line):
+    lab.apply(*stop(SECOND), configure(SECOND, f"{line}\ntls-san: [a"))
+    assert advise(lab, [CORRECTION, START], SECOND) == (CORRECTION, START)
+
+
 def test_the_other_servers_keep_their_starts(lab):
     lab.apply(*(fault("server-stopped", node=name) for name in (FIRST, SECOND, THIRD)))
     for name in (FIRST, SECOND, THIRD):
@@ -315,19 +326,42 @@ def test_a_log_that_has_seen_the_cluster_rules_out_a_first_start(tmp_path):
     assert "systemctl start" not in result.text
 
 
-@pytest.mark.parametrize("has_database", [True, False])
-def test_a_server_that_must_not_start_is_not_enabled_either(tmp_path, has_database):
-    faults = [{name: FIRST} for name in ("server-stopped", "server-disabled")]
-    if not has_database:
-        faults.append({"path-removed": {"host": FIRST, "path": "/var/lib/rancher/rke2/server/db"}})
+@pytest.mark.parametrize("is_stopped", [True, False])
+def test_a_stopped_server_is_enabled_only_once_it_runs_again(tmp_path, is_stopped):
+    faults = [{"server-stopped": FIRST}] if is_stopped else []
     scenario = tmp_path / "night.yaml"
-    scenario.write_text(json.dumps({"name": "a disabled server", "faults": faults}))
+    scenario.write_text(
+        json.dumps({"name": "off", "faults": [*faults, {"server-disabled": FIRST}]})
+    )
     options = ["--lab", f"--reports={tmp_path}/reports", f"--scenario={scenario}"]
 
     result = suite("health", "H13", *options, is_command=True)
 
-    assert "will not start at boot" in result.text
-    assert ("systemctl enable" in result.text) is has_database
+    before, command, _ = result.text.partition("sudo systemctl enable rke2-server")
+    assert command
+    assert ("Wait until RKE2 runs again" in before) is is_stopped
+
+
+def test_after_the_loss_of_all_data_only_a_new_bring_up_founds_a_cluster(tmp_path):
+    faults = [
+        change
+        for name in (FIRST, SECOND, THIRD)
+        for change in (
+            *({kind: name} for kind in ("server-stopped", "etcd-member-down", "api-refused")),
+            {"path-removed": {"host": name, "path": "/var/lib/rancher/rke2"}},
+        )
+    ]
+    scenario = tmp_path / "night.yaml"
+    scenario.write_text(json.dumps({"name": "no disk is mounted", "faults": faults}))
+    reports = pass_all_before(tmp_path / "reports", Phase.W)
+    options = ["--lab", f"--reports={reports}", f"--scenario={scenario}"]
+
+    result = suite(*options, "--gate=B.1")
+    assert f"Do not start RKE2 on {FIRST}" in result.text
+    assert "systemctl start" not in result.text
+
+    suite(*options, "--gate=0.1")
+    assert "systemctl start" in suite(*options, "--gate=B.1").text
 
 
 def test_a_restart_points_to_maintenance_outside_a_bring_up_and_a_roll(lab):

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Final
 
 from rke2_acceptance.cluster.inventory.parts import Part
 from rke2_acceptance.cluster.queries.context import Measurement, node_cause
-from rke2_acceptance.cluster.queries.findings import Finding, Fix, Level, Urgency, declare_steps
+from rke2_acceptance.cluster.queries.findings import Finding, Level, Urgency, declare_steps
 from rke2_acceptance.cluster.queries.host import clocks
 from rke2_acceptance.cluster.queries.host.units import (
     SERVICE_PROPERTIES,
@@ -189,14 +189,16 @@ def _check_unit(ctx: HealthContext, node: Node, unit: Unit, cause: str) -> Itera
     )
     # `enabled-runtime` is stored in /run, so it does not survive a reboot.
     if unit.load == "loaded" and unit.file_state != "enabled":
-        # The next boot would start a server that someone may have stopped for a good reason.
-        effect = Effect.STARTS_RKE2 if runs_etcd and stopped() else Effect.HARMLESS
+        steps = [f"on {node.name}: sudo systemctl enable {unit.name}"]
+        if runs_etcd and stopped():
+            # Only the card about the stopped unit says whether a start is safe.
+            steps.insert(0, "Wait until RKE2 runs again, because a boot would start it unchecked.")
         yield Finding(
             f"{unit.name} is {unit.file_state or 'not enabled'}, so it will not start at boot",
             code="H13.disabled",
             where=node.name,
             urgency=Urgency.AT_RISK,
-            fix=(Fix(f"on {node.name}: sudo systemctl enable {unit.name}", effect),),
+            fix=declare_steps(Effect.HARMLESS, *steps),
         )
     if unit.restarts is None:
         message = f"systemd does not report NRestarts for {unit.name}"

@@ -94,16 +94,20 @@ def test_a_dead_node_is_one_problem_and_its_kubelet_is_not_queried(lab):
 
 @pytest.mark.thorough
 @pytest.mark.parametrize(
-    "change",
+    "changes",
     [
-        put("Deployment", COREDNS, spec={"replicas": 0}),
-        fault("pods-missing", label="k8s-app=kube-dns"),
-        fault("pods-crash-loop", label="k8s-app=kube-dns"),
+        # The lab's controller would remove the pods too, but perhaps only after they were listed.
+        [
+            put("Deployment", COREDNS, spec={"replicas": 0}),
+            fault("pods-missing", label="k8s-app=kube-dns"),
+        ],
+        [fault("pods-missing", label="k8s-app=kube-dns")],
+        [fault("pods-crash-loop", label="k8s-app=kube-dns")],
     ],
     ids=["scaled to 0", "no pods", "crash loop"],
 )
-def test_coredns_is_one_problem(lab, change):
-    (problem,) = group_by_cause(find_all(lab, change))
+def test_coredns_is_one_problem(lab, changes):
+    (problem,) = group_by_cause(find_all(lab, *changes))
     assert problem.findings[0].code == "H31.no-endpoint"
 
 

@@ -14,7 +14,7 @@ from rke2_acceptance.components.nodes.path_lookup import PathLookupClient
 from rke2_acceptance.operations.diagnosis.advice import prepare_advice, refer_to_role
 from rke2_acceptance.operations.diagnosis.occasion import Occasion
 from rke2_acceptance.operations.diagnosis.repair_filter import filter_examined_repair
-from rke2_acceptance.procedures.gates import Phase, find_gate
+from rke2_acceptance.procedures.gates import find_gate
 from rke2_acceptance.procedures.model.run_kinds import find_run_kind
 from rke2_acceptance.records.applylog.health.results import RESULTS
 from rke2_acceptance.session.restore.ended import find_open_restore
@@ -92,7 +92,7 @@ def find_occasion(run: RunState, attempt: GateAttempt) -> Occasion:
     # A gate of the first phase also runs again on a cluster that was founded long ago.
     seen = log.current
     was_founded = seen.has_workers or len(seen.applied_servers) > 1
-    is_new = _has_started_over(seen) if seen.wiped_line else not was_founded
+    is_new = _has_started_over(run, seen) if seen.wiped_line else not was_founded
     return Occasion(
         is_bring_up=is_phase and not log.open_restore,
         is_founding=is_new and not has_peers,
@@ -100,14 +100,17 @@ def find_occasion(run: RunState, attempt: GateAttempt) -> Occasion:
     )
 
 
-def _has_started_over(seen: ValidRecords) -> bool:
-    """Return whether the operator has begun again with phase 0 since the data was lost.
+def _has_started_over(run: RunState, seen: ValidRecords) -> bool:
+    """Return whether a phase that comes before any node has run since the data was lost.
 
     The loss alone does not show that intention, because the servers' disks may be unmounted.
     """
-    since_loss = (
-        find_gate(record.gate)
+    phases = {
+        gate.phase
         for record in seen.records.values()
-        if (record.seq or 0) > seen.last_identified_seq
+        if (record.seq or 0) > seen.last_identified_seq and (gate := find_gate(record.gate))
+    }
+    return any(
+        not run.graph.rules.is_node_due(phase, is_first=True, is_worker=False)
+        for phase in phases.intersection(run.graph.steps)
     )
-    return any(gate and gate.phase is Phase.ZERO for gate in since_loss)

@@ -356,6 +356,8 @@ def test_after_the_loss_of_all_data_only_a_new_bring_up_founds_a_cluster(tmp_pat
     reports = pass_all_before(tmp_path / "reports", Phase.W)
     options = ["--lab", f"--reports={reports}", f"--scenario={scenario}"]
 
+    suite("health", "H13", *options, is_command=True)
+    suite(*options, "--gate=B.1")
     result = suite(*options, "--gate=B.1")
     assert f"Do not start RKE2 on {FIRST}" in result.text
     assert "systemctl start" not in result.text

@@ -90,9 +90,9 @@ def find_occasion(run: RunState, attempt: GateAttempt) -> Occasion:
         gate.phase, is_first=False, is_worker=False
     )
     # A gate of the first phase also runs again on a cluster that was founded long ago.
-    seen = log.current
-    was_founded = seen.has_workers or len(seen.applied_servers) > 1
-    is_new = _has_started_over(run, seen) if seen.wiped_line else not was_founded
+    current = log.current
+    was_founded = current.has_workers or len(current.applied_servers) > 1
+    is_new = _has_started_over(run, current) if current.wiped_line else not was_founded
     return Occasion(
         is_bring_up=is_phase and not log.open_restore,
         is_founding=is_new and not has_peers,
@@ -100,15 +100,15 @@ def find_occasion(run: RunState, attempt: GateAttempt) -> Occasion:
     )
 
 
-def _has_started_over(run: RunState, seen: ValidRecords) -> bool:
+def _has_started_over(run: RunState, current: ValidRecords) -> bool:
     """Return whether a phase that comes before any node has run since the data was lost.
 
     The loss alone does not show that intention, because the servers' disks may be unmounted.
     """
     phases = {
         gate.phase
-        for record in seen.records.values()
-        if (record.seq or 0) > seen.last_identified_seq and (gate := find_gate(record.gate))
+        for record in current.records.values()
+        if (record.seq or 0) > current.last_identified_seq and (gate := find_gate(record.gate))
     }
     return any(
         not run.graph.rules.is_node_due(phase, is_first=True, is_worker=False)

@@ -72,13 +72,15 @@ class ServerStarts(Observer):
         if isinstance(unit, Unknown) or unit.load == "not-found":
             return None
         startup = self.observer_for(Startup)
-        settings, reset_settings, paths, has_database = yield (
+        settings, paths, has_database = yield (
             or_unknown(startup.settings.subquery(server)),
-            or_unknown(startup.settings_for_reset.subquery(server)),
             query_paths(startup, server),
             or_unknown(self.has_database.subquery(server)),
         )
-        # An invalid file only delays a reset until someone corrects it.
+        reset_settings = settings
+        if isinstance(settings, Unknown):
+            # An invalid file only delays a reset until someone corrects it.
+            reset_settings = yield or_unknown(startup.settings_for_reset.subquery(server))
         if not isinstance(reset_settings, Unknown):
             for reset in check_no_pending_reset(reset_settings):
                 return StartHazard(server, unit, Harm.RESETS_ETCD, reset.observed, reset.fix)

@@ -63,11 +63,6 @@ def stop(node):
     return [fault(name, node=node) for name in ("server-stopped", "etcd-member-down")]
 
 
-def write_invalid_file(world):
-    path = "/etc/rancher/rke2/config.yaml.d/10-invalid.yaml"
-    world.hosts[SECOND].files.add_file(path, b"tls-san: [a\n", 0o600)
-
-
 def remove_database(node):
     return fault("path-removed", host=node, path="/var/lib/rancher/rke2/server/db")
 
@@ -93,7 +88,11 @@ HAZARDS = {
     "a reset is set": (SECOND, [*stop(SECOND), configure(SECOND, "cluster-reset: true")], "reset"),
     "a reset is set beside an invalid file": (
         SECOND,
-        [*stop(SECOND), configure(SECOND, "cluster-reset: true"), write_invalid_file],
+        [
+            *stop(SECOND),
+            configure(SECOND, "cluster-reset: true"),
+            fault("config-drop-in", node=SECOND, text="tls-san: [a\n", name="10-invalid.yaml"),
+        ],
         "would reset etcd",
     ),
     "a reset is set in an invalid file": (

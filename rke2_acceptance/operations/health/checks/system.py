@@ -170,8 +170,8 @@ def _check_unit(ctx: HealthContext, node: Node, unit: Unit, cause: str) -> Itera
     """Yield findings if the systemd unit is stopped, is disabled or restarts too often."""
     stopped = partial(check_unit_running, unit, node.name)
     explanations = []
-    runs_etcd = node.runs_etcd and cause == node_cause(node.name)
-    if runs_etcd:
+    is_etcd_unit = node.runs_etcd and cause == node_cause(node.name)
+    if is_etcd_unit:
         # RKE2 exits when it cannot use etcd, and servers that are down together are one outage.
         if ctx.cluster.is_partial or ctx.cluster.etcd_nodes[1:]:
             explanations.append(causes.ETCD_QUORUM_CAUSE)
@@ -190,7 +190,7 @@ def _check_unit(ctx: HealthContext, node: Node, unit: Unit, cause: str) -> Itera
     # `enabled-runtime` is stored in /run, so it does not survive a reboot.
     if unit.load == "loaded" and unit.file_state != "enabled":
         steps = [f"on {node.name}: sudo systemctl enable {unit.name}"]
-        if runs_etcd and stopped():
+        if is_etcd_unit and stopped():
             # Only the card about the stopped unit says whether a start is safe.
             steps.insert(0, "Wait until RKE2 runs again, because a boot would start it unchecked.")
         yield Finding(

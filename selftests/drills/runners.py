@@ -170,7 +170,7 @@ class Runners:
         return [f"{gate}.undo UNKNOWN"] if changed else []
 
     def status(self):
-        """Return the lines of `applylog status`."""
+        """Return the lines of `log status`."""
         return list(
             format_status_lines(
                 LogState.from_lines(read_log_lines(self.reports / "lab")), datetime.now(UTC)
@@ -178,7 +178,7 @@ class Runners:
         )
 
     def verify(self):
-        """Assert that `applylog verify` accepts the log."""
+        """Assert that `log verify` accepts the log."""
         output = io.StringIO()
         with contextlib.redirect_stdout(output), contextlib.redirect_stderr(output):
             status = applylog(["verify", f"--reports={self.reports}", "--cluster=lab"])

@@ -154,7 +154,7 @@ def test_the_readme_shows_how_to_run_the_runbook_with_pytest():
 
 
 @pytest.mark.parametrize("command", list_commands("python"), ids=str)
-def test_python_module_accepts_its_arguments(command, tmp_path):
+def test_python_module_accepts_its_arguments(command):
     option, module, *arguments = command.argv[1:]
     if option.endswith(".py"):
         assert (ROOT / option).is_file(), f"{command}: no such script"
@@ -164,9 +164,7 @@ def test_python_module_accepts_its_arguments(command, tmp_path):
         assert "pre-commit" in (ROOT / "pyproject.toml").read_text()
         return
     assert importlib.util.find_spec(module), f"{command}: no such module"
-    if module == "fixtures.applylog" and arguments:
-        assert applylog([*arguments, f"--reports={tmp_path}"]) == EXIT_NO_LOG
-    elif module == "lab":
+    if module == "lab":
         build_lab_parser().parse_args(arguments)
     elif module == "machines" and arguments:
         faults = getattr(build_machines_parser().parse_args(arguments), "fault", [])

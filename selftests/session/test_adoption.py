@@ -23,7 +23,7 @@ ADOPT = "--adopt=b,c,f6,e,d=Ana: the runbook's Status"
 
 def definition_of_done(reports):
     """Return the Definition of Done as the `dod` command prints it."""
-    argv = [sys.executable, "-m", "fixtures.applylog", "dod", f"--reports={reports}"]
+    argv = [sys.executable, "-m", "rke2_acceptance", "log", "dod", f"--reports={reports}"]
     return subprocess.run(argv, cwd=ROOT, text=True, capture_output=True, check=False).stdout
 
 

@@ -25,7 +25,7 @@ def run(reports, *options, **scenario):
 
 def status(reports):
     """Return the lines that the `status` command prints."""
-    argv = [sys.executable, "-m", "fixtures.applylog", "status", f"--reports={reports}"]
+    argv = [sys.executable, "-m", "rke2_acceptance", "log", "status", f"--reports={reports}"]
     return subprocess.check_output(argv, cwd=ROOT, text=True).splitlines()
 
 

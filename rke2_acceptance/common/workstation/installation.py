@@ -25,12 +25,12 @@ class CommandPrefixes:
     """The command prefixes that hints use, which match how the suite was started."""
 
     gates: str = "pytest"
-    log: str = "python -m fixtures.applylog"
+    log: str = f"{COMMAND_NAME} log"
     lab: str = "python -m lab"
 
     def use_installed_command(self) -> None:
         """Switch all prefixes to the installed `rke2-acceptance` command."""
-        self.gates, self.log, self.lab = COMMAND_NAME, f"{COMMAND_NAME} log", f"{COMMAND_NAME} lab"
+        self.gates, self.lab = COMMAND_NAME, f"{COMMAND_NAME} lab"
 
 
 COMMAND = CommandPrefixes()

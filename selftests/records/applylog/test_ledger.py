@@ -121,7 +121,7 @@ def test_truncated_log_is_refused_by_every_writer(tmp_path, ledger):
     ledger.path.write_bytes(b"".join(rows[:2]))
     with pytest.raises(LedgerError, match="ends with line 2, but the head file names line 3"):
         ledger.append(LineKind.STEP)
-    with pytest.raises(LedgerError, match="applylog verify"):
+    with pytest.raises(LedgerError, match="log verify"):
         Ledger.open(tmp_path, "lab")
 
 

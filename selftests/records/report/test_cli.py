@@ -340,7 +340,7 @@ def test_broken_pipe_is_not_an_error(ledger):
     start(ledger)
     for index in range(3000):
         ledger.append(LineKind.STEP, index=index) if index < 3 else None
-    command = [sys.executable, "-m", "fixtures.applylog", "show", "--reports"]
+    command = [sys.executable, "-m", "rke2_acceptance", "log", "show", "--reports"]
     with subprocess.Popen(
         [*command, str(ledger.folder.parent)], stdout=subprocess.PIPE, stderr=subprocess.PIPE
     ) as process:

@@ -13,7 +13,7 @@ COMMANDS = ["status", "dod", "show", "verify", "render"]
 
 
 def shell(ledger, command, where):
-    line = f"'{sys.executable}' -m fixtures.applylog {command} --reports='{ledger.folder.parent}'"
+    line = f"'{sys.executable}' -m rke2_acceptance log {command} --reports='{ledger.folder.parent}'"
     return subprocess.run(
         ["/bin/bash", "-c", f"set -o pipefail; {line} {where}"],
         cwd=ROOT,

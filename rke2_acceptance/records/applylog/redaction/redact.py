@@ -18,6 +18,7 @@ from functools import partial
 from hashlib import sha256
 
 from rke2_acceptance.cluster.queries.secrets import is_secret_name
+from rke2_acceptance.common.messages.random_words import declare_names
 from rke2_acceptance.common.messages.text import register_redactor
 from rke2_acceptance.records.applylog.canonical_json import INTEGER_LIMIT, JSON, MAX_DEPTH
 from rke2_acceptance.records.applylog.redaction.encodings import (
@@ -277,6 +278,7 @@ class Redactor:
     def declare_public(self, names: Iterable[str]) -> None:
         """Keep these names even if a Secret holds one: the log identifies verdicts by them."""
         names = tuple(names)
+        declare_names(names)
         self._public_names = "\0".join((self._public_names, *names))
         # A host that is named just `token` must not change how `token: …` is redacted.
         self._hosts |= {name for name in names if not _SECRET_NAME.fullmatch(name)}

@@ -8,27 +8,15 @@ import re
 from typing import Final
 
 from rke2_acceptance.common.messages.plain_values import is_plain_text
+from rke2_acceptance.common.messages.random_words import hide_random_words
 from rke2_acceptance.records.applylog.redaction.rules import Rule, build_prefix_rule
-from rke2_acceptance.records.applylog.redaction.secret_names import REDACTED_MARKER
 
 _QUOTE: Final = r"(?P<q>\\{0,15}\")"
 _UP_TO_QUOTE: Final = r"[^\n]+?(?=(?<!\\)(?P=q)|\n|\Z)"
 _NAME: Final = r"[\w./][\w./-]{0,200}+"
 _PROGRAM: Final = rf"(?>{_NAME} |)"
 """Matches the first word of a command line, which is kept because it explains most errors."""
-_LONG_WORD: Final = re.compile(r"(?<![A-Za-z0-9])[A-Za-z0-9]{10,}+")
-_HASH: Final = re.compile(r"[a-z0-9]{10,12}|[0-9a-f]{40}|[0-9a-f]{64}")
-"""Matches the hash in a pod's name, a part of a UID, a commit or a digest."""
 _API_VERSION: Final = re.compile(r"v\d{1,2}(?:alpha|beta)\d{1,2}")
-_WORD_PART: Final = re.compile(r"[kK]8s|[A-Z]?[a-z]+|[A-Z]+(?![a-z])|\d+")
-_MIN_AVERAGE_PART_LENGTH: Final = 3
-
-
-def _hide_random_word(match: re.Match[str]) -> str:
-    """Hide a word that changes between digits and cases more often than a name does."""
-    word = match[0]
-    is_name = len(word) >= _MIN_AVERAGE_PART_LENGTH * len(_WORD_PART.findall(word))
-    return word if is_name or _HASH.fullmatch(word) else REDACTED_MARKER
 
 
 def _is_plain_value(match: re.Match[str]) -> bool:
@@ -169,7 +157,7 @@ _HELM_RULES: Final = (
             r"(?:(?:INSTALLATION|UPGRADE) FAILED: |Error: (?:failed to parse /|template: "
             r"|execution error at |parse error at |YAML parse error on |values don't meet ))[^\n]++"
         ),
-        lambda error: _LONG_WORD.sub(_hide_random_word, error[0]),
+        lambda error: hide_random_words(error[0]),
         (" failed: ", "error: "),
     ),
 )

@@ -3,8 +3,9 @@
 import re
 
 from rke2_acceptance.cluster.queries.secrets import SECRET_KEYWORDS, SECRET_NAME_SUFFIX
+from rke2_acceptance.common.messages import random_words
 
-REDACTED_MARKER = "[redacted]"  # replaces a secret
+REDACTED_MARKER = random_words.REDACTED_MARKER  # replaces a secret
 SECRET_NAME_PATTERN = (
     rf"(?:{SECRET_KEYWORDS}){SECRET_NAME_SUFFIX}"  # to be matched without regard to case
 )

@@ -1,0 +1,75 @@
+"""Recognizes the words that look generated, as passwords and tokens do.
+
+A program can repeat a secret anywhere in a message, without a name that gives it away. The names
+that explain a failure are kept: those of nodes, pods, volumes, images and etcd's members.
+"""
+
+import re
+from collections.abc import Iterable, Iterator
+from typing import Final
+
+REDACTED_MARKER: Final = "[redacted]"
+
+_MIN_LENGTH: Final = 10
+_MIN_AVERAGE_PART_LENGTH: Final = 3
+_MAX_NUMBERS: Final = 2
+"""People put up to this many numbers into one word, as in `db01prod2a`."""
+
+_WORD: Final = re.compile(rf"(?<![A-Za-z0-9])[A-Za-z0-9]{{{_MIN_LENGTH},}}+")
+_PIECE: Final = r"[a-z0-9]*+[A-Z][A-Za-z0-9]*+"
+_JOINED_WORD: Final = re.compile(rf"(?<![A-Za-z0-9]){_PIECE}(?:[-+/_#$%&*!@^~?]{{1,2}}+{_PIECE})++")
+"""Matches base64, or a password with punctuation. Names and paths rarely have capital letters."""
+_PART: Final = re.compile(
+    r"[kK]8s|IPv[46]|[xX]509|[vV]\d(?:alpha|beta)\d|[A-Z]?[a-z]+|[A-Z]+(?![a-z])|\d+"
+)
+_IDENTIFIER: Final = re.compile(
+    # An address, a container, a part of a UID, an etcd member, a commit or a digest.
+    r"(?:0x)?[0-9a-f]{10,16}|[0-9a-f]{40}|[0-9a-f]{64}"
+    # The end of a name. In a long pod name, no hyphen separates the hash from the suffix.
+    r"|(?<=-)(?:[a-z0-9]{10,12}|[bcdfghjklmnpqrstvwxz2456789]{13,15}|[0-9a-f]{17})"
+    # A network interface.
+    r"|(?:cali|lxc|veth|enx)[0-9a-f]{7,12}|en(?:(?:np|[Popsfduv])\d{1,5}){2,6}"
+    # A field whose short words each have a vowel, such as `dbSizeInUse`.
+    r"|[A-Za-z][a-z]++(?:[AEIOU][a-z]++|[A-Z](?=[a-z]{0,3}[aeiouy])[a-z]++)++"
+)
+
+_known_words: set[str] = set()
+
+
+def declare_names(names: Iterable[str]) -> None:
+    """Keep the words of these names, such as those of nodes, even if they look generated."""
+    _known_words.update(word for name in names for word in _WORD.findall(name))
+
+
+def hide_random_words(text: str) -> str:
+    """Return the text with a marker in place of each word that looks generated."""
+    text = _JOINED_WORD.sub(lambda run: REDACTED_MARKER if _is_random_run(run) else run[0], text)
+    return _WORD.sub(lambda word: REDACTED_MARKER if _is_random_word(word) else word[0], text)
+
+
+def list_random_words(text: str) -> Iterator[str]:
+    """Yield each word that `hide_random_words` would hide."""
+    yield from (run[0] for run in _JOINED_WORD.finditer(text) if _is_random_run(run))
+    yield from (word[0] for word in _WORD.finditer(text) if _is_random_word(word))
+
+
+def _is_random_run(run: re.Match[str]) -> bool:
+    """Return whether pieces that punctuation joins look generated when they are taken together."""
+    parts = _PART.findall(run[0])
+    return not run[0].isupper() and sum(map(len, parts)) >= _MIN_LENGTH and _are_short(parts)
+
+
+def _is_random_word(word: re.Match[str]) -> bool:
+    """Return whether a word changes between digits and cases more often than a name does."""
+    if word[0] in _known_words or _IDENTIFIER.fullmatch(word.string, *word.span()):
+        return False
+    parts = _PART.findall(word[0])
+    if sum(map(str.isdigit, parts)) > _MAX_NUMBERS:
+        return True
+    is_short_name = len(word[0]) <= 12 and word[0].islower()
+    return not is_short_name and _are_short(parts)
+
+
+def _are_short(parts: list[str]) -> bool:
+    """Return whether the parts of a word are on average too short to be words themselves."""
+    return sum(map(len, parts)) < _MIN_AVERAGE_PART_LENGTH * len(parts)

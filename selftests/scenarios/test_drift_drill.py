@@ -9,7 +9,7 @@ import pytest
 from rke2_acceptance.cluster.inventory.loader import load_inventory
 from rke2_acceptance.cluster.queries.context import WARNINGS
 from rke2_acceptance.common.findings.verdicts import CheckFailedError, InconclusiveError
-from rke2_acceptance.components.argocd import drift_target
+from rke2_acceptance.components.argocd import full_sync
 from rke2_acceptance.components.argocd.drift import DriftDrill
 from rke2_acceptance.components.argocd.inspection import ApplicationInspector
 from rke2_acceptance.drills.locks import DrillLocks
@@ -86,7 +86,6 @@ def is_stuck(objects):
     ("name", "is_harmed"),
     [
         ("hook-only-in-git", has_migrated),
-        ("commit-not-yet-polled", has_migrated),
         ("hook-and-leftover-come-first", has_pruned),
         ("replicas-ignored-everywhere", has_scaled_down),
         ("replaced-by-a-sync", has_recreated),
@@ -99,19 +98,27 @@ def test_only_the_refusal_prevents_the_harm(tmp_path, monkeypatch, name, is_harm
         with pytest.raises(InconclusiveError, match="a full sync of Application"):
             run_drill()
         assert not is_harmed(objects)
-        monkeypatch.setattr(drift_target, "list_status_risks", lambda *_: [])
-        monkeypatch.setattr(drift_target, "list_manifest_risks", lambda *_: [])
-        with pytest.raises(CheckFailedError) if hangs else nullcontext():
+        monkeypatch.setattr(full_sync, "list_risks", lambda *_: [])
+        # The result of a sync does not show an overwritten field.
+        with nullcontext() if is_harmed is has_scaled_down else pytest.raises(CheckFailedError):
             run_drill()
         assert is_harmed(objects)
+
+
+def test_a_commit_that_was_not_polled_is_found_and_then_checked(tmp_path):
+    with serve_drill(tmp_path, "commit-not-yet-polled") as (objects, run_drill):
+        for reason in ("has found a new commit", "could run the hook"):
+            with pytest.raises(InconclusiveError, match=reason):
+                run_drill()
+        assert not has_migrated(objects)
 
 
 def test_without_the_refresh_a_commit_that_was_not_polled_does_harm(tmp_path, monkeypatch):
     monkeypatch.setattr(ApplicationInspector, "refresh", lambda *_: None)
     with serve_drill(tmp_path, "commit-not-yet-polled") as (objects, run_drill):
-        (warning,) = run_drill()[WARNINGS]
+        with pytest.raises(CheckFailedError, match="it ran the hook `Job platform/db-migrate`"):
+            run_drill()
         assert has_migrated(objects)
-    assert "which was not checked; it ran the hook `Job platform/db-migrate`" in warning
 
 
 @pytest.mark.parametrize("name", ["self-heal-after-a-new-commit", "helm-test"])
@@ -132,7 +139,7 @@ def test_a_refusal_after_the_refresh_keeps_an_earlier_pass_and_advises_the_drill
     prepare(tmp_path)
     options = ("--lab", f"--reports={tmp_path}", *DRILL)
     assert suite(*options, f"--scenario={get_path('a-config-map-drifts')}").status == 0
-    refused = suite(*options, f"--scenario={get_path('hook-only-in-git')}")
+    refused = suite(*options, f"--scenario={get_path('commit-not-yet-polled')}")
     assert "re-run    pytest --gate=G.9 --authorize=NAME" in refused.text
     assert "call the lead" not in refused.text
     lines = [line for line in log_lines(tmp_path) if line["run"] == log_lines(tmp_path)[-1]["run"]]

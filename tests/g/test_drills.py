@@ -20,7 +20,8 @@ if TYPE_CHECKING:
 
 
 # Claim: a manual change to an object that Git manages is detected as drift and healed.
-# Drill: edits a ConfigMap that Argo CD manages. It needs --authorize. It may be deferred.
+# Drill: refreshes an Application, which deploys any new commit, and edits its ConfigMap. It needs
+# --authorize. It may be deferred.
 # After: G.4, G.6 and G.7. A failure can be accepted.
 @gate("G.9")
 def test_drift_is_seen_and_healed(

@@ -261,7 +261,7 @@ def test_the_root_application_is_synced_healthy_and_as_reviewed(
     require_no_findings(findings)
 
 
-# Claim: a sync of the root Application has Succeeded, and no further sync is needed.
+# Claim: a sync of the root Application has Succeeded.
 # Mode: read-only. A failure can be accepted.
 @gate("G.7")
 def test_the_sync_of_the_root_application_succeeded(

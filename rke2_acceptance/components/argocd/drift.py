@@ -14,11 +14,14 @@ from rke2_acceptance.cluster.queries.findings import (
     Diagnose,
     Finding,
     Findings,
+    Fix,
     Hint,
     Level,
     format_findings,
+    require_no_findings,
 )
 from rke2_acceptance.cluster.queries.gate_warnings import record_warnings
+from rke2_acceptance.cluster.queries.identities import identify
 from rke2_acceptance.cluster.queries.kube.argocd import (
     ApplicationSpec,
     ApplicationStatus,
@@ -30,6 +33,7 @@ from rke2_acceptance.cluster.queries.kube.config_map_usage import ConfigMapUsage
 from rke2_acceptance.cluster.queries.requests import KUBERNETES
 from rke2_acceptance.cluster.queries.results import Unknown, excerpt, value_or_unknown
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
+from rke2_acceptance.common.workstation.installation import COMMAND
 from rke2_acceptance.components.argocd.application import (
     Application,
     check_root_application,
@@ -104,13 +108,15 @@ class SelfHealTracker:
 
     Attributes:
         side_effects: What the syncs since the edit have done besides updating objects.
+        unchecked_revisions: The revisions that they applied, other than the checked ones.
     """
 
     original_application: Application
     original_config_map: ConfigMap
     target: ManagedResource
     saw_out_of_sync: bool = False
-    side_effects: list[str] = field(default_factory=list)
+    side_effects: dict[str, None] = field(default_factory=dict)
+    unchecked_revisions: set[str] = field(default_factory=set)
 
     def check_healed(
         self, application: Application | None, config_map: ConfigMap | None
@@ -123,8 +129,9 @@ class SelfHealTracker:
             return (Finding(f"{self.original_application} is gone"),)
         status, last_sync = application.status, application.operation
         if last_sync and self._is_new(last_sync):
-            effects = list_side_effects(last_sync, self.original_application.revisions)
-            self.side_effects = list(dict.fromkeys([*self.side_effects, *effects]))
+            self.side_effects |= dict.fromkeys(list_side_effects(last_sync))
+            revisions = last_sync.result.revisions or (last_sync.result.revision,)
+            self.unchecked_revisions |= {*revisions} - {"", *self.original_application.revisions}
         # Another object's drift proves nothing about this one.
         self.saw_out_of_sync |= self._contains_target(
             resource for resource in status.resources if resource.sync == "OutOfSync"
@@ -246,11 +253,19 @@ class DriftDrill:
         tracker = None
         try:
             target = self._choose_target(search)
-            context.or_placeholder(lambda: self._require_root_still_healthy(clock), None)
+            # A refresh deploys any pending commit, so only the chosen Application gets one.
+            self._inspector.refresh(target.application)
             # Any sync after this moment is attributed to the edit.
             baseline = context.or_placeholder(lambda: search.require_unchanged(target), root)
+            context.or_placeholder(lambda: self._require_root_still_healthy(clock), None)
             tracker = SelfHealTracker(baseline, target.config_map, target.resource)
             self._edit_and_wait(target, tracker, partial(search.fetch_again, baseline))
+            require_no_findings(self._check_side_effects(tracker))
+            context.or_placeholder(tracker.require_drift_detected, None)
+        except InconclusiveError:
+            # Harm that was measured outranks whatever could not be.
+            require_no_findings(self._check_side_effects(tracker))
+            raise
         finally:
             self._record_observations(search, tracker)
 
@@ -272,7 +287,6 @@ class DriftDrill:
             context.wait_until_passes(check, f"Argo CD restores {edit}", within=timeout)
         healed_message = "Argo CD restored it"
         Recovery(context, log_fields=_LOG_FIELDS).finish(None, healed_message, seen=healed_message)
-        context.or_placeholder(tracker.require_drift_detected, None)
 
     def _fetch_application(self) -> Application:
         """Fetch the root Argo CD Application, or raise InconclusiveError if it is missing."""
@@ -323,7 +337,6 @@ class DriftDrill:
         plan(argocd.observer_for(ConfigMapUsage).used_names.refresh, namespace)
         context.planner.add_note("for each suitable Application, until one qualifies:")
         plan(config_maps.refresh, namespace, _PLACEHOLDER_TARGET.name)
-        self._inspector.refresh(application)
         plan(self._inspector.read_live_manifests, application)
         plan(self._inspector.read_git_manifests, application)
         context.planner.add_note(
@@ -337,21 +350,31 @@ class DriftDrill:
         if search.shared_rules is None:
             message = "the ignoreDifferences rules in argocd-cm were not checked: it is forbidden"
             warnings.append(Finding(message, level=Level.WARN))
-        if tracker and tracker.side_effects:
-            warnings.insert(0, self._describe_side_effects(tracker))
+        if tracker and tracker.unchecked_revisions:
+            revisions = excerpt(", ".join(sorted(tracker.unchecked_revisions)))
+            message = f"the heal applied the revision {revisions}, which was not checked"
+            warnings.insert(0, Finding(message, hint=self._show_sync(tracker), level=Level.WARN))
         record_warnings(self._record, warnings)
         if search.skipped:
             self._record("passed over", search.skipped[:_MAX_LOGGED_REASONS])
 
-    def _describe_side_effects(self, tracker: SelfHealTracker) -> Finding:
-        """Return the warning that names all that the heal did besides restoring the edit."""
+    def _show_sync(self, tracker: SelfHealTracker) -> Hint:
+        """Return the command that shows the result of the heal."""
         application = tracker.original_application
-        return Finding(
-            f"the sync of {application} did more than restore the edit",
+        return format_app_get(application, self._context.cluster, "--show-operation")
+
+    def _check_side_effects(self, tracker: SelfHealTracker | None) -> Findings:
+        """Return a finding that names all that the heal did besides restoring the edit."""
+        if not (tracker and tracker.side_effects):
+            return ()
+        accept = f"{COMMAND.gates} --accept='{self._context.gate}: REASON' --operator=NAME"
+        finding = Finding(
+            f"the sync of {tracker.original_application} did more than restore the edit",
             details=[f"it {effect}" for effect in tracker.side_effects],
-            hint=format_app_get(application, self._context.cluster, "--show-operation"),
-            level=Level.WARN,
+            diagnose=[self._show_sync(tracker)],
+            fix=[Fix("check these objects, and repair any damage. Then, to go on:"), Fix(accept)],
         )
+        return (identify(finding, tracker.side_effects),)
 
     def _announce_target(self, target: DriftTarget, edit: ConfigMapEdit) -> None:
         """Name the ConfigMap on the console before it is edited, and record it."""
@@ -384,14 +407,9 @@ class DriftDrill:
             f"{controller_logs_command(cluster)}\n"
             f"check the project's sync windows, which can forbid a heal:\n{list_windows}"
         )
-        return tuple(
-            Finding(
-                reason,
-                hint=hint,
-                subjects=[get_controller_subject(tracker.original_application)],
-            )
-            for reason in findings
-        )
+        subjects = [get_controller_subject(tracker.original_application)]
+        problems = [Finding(reason, hint=hint, subjects=subjects) for reason in findings]
+        return (*problems, *self._check_side_effects(tracker)) if problems else ()
 
     def _undo(
         self, edit: ConfigMapEdit, original: ConfigMap, failure: BaseException | None

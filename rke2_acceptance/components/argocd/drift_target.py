@@ -1,14 +1,15 @@
 """Chooses the ConfigMap that the drift drill edits, from the root Application or its children.
 
-An Application qualifies only if a full sync would do nothing but restore the edit. A child deploys
-a real workload, so its ConfigMaps qualify only in this cluster's platform namespace.
+Only a plain Application qualifies. A child deploys a real workload, so its ConfigMaps qualify only
+in this cluster's platform namespace. The search only reads.
 """
 
 from __future__ import annotations
 
-import re
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, Final, TypeAlias
+
+from msgspec import structs
 
 from rke2_acceptance.cluster.queries.findings import Finding, Fix
 from rke2_acceptance.cluster.queries.identities import identify
@@ -18,6 +19,7 @@ from rke2_acceptance.cluster.queries.kube.config_map_usage import ConfigMapUsage
 from rke2_acceptance.cluster.queries.results import Unknown, excerpt, value_or_unknown
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.common.messages.text import format_omitted
+from rke2_acceptance.components.argocd import full_sync
 from rke2_acceptance.components.argocd.application import (
     Application,
     get_source_path,
@@ -26,19 +28,15 @@ from rke2_acceptance.components.argocd.application import (
 from rke2_acceptance.components.argocd.children import Child, iterate_children
 from rke2_acceptance.components.argocd.cli import get_argocd_namespace
 from rke2_acceptance.components.argocd.drift_edit import ConfigMap, ManagedObjects
-from rke2_acceptance.components.argocd.full_sync import list_manifest_risks, list_status_risks
 from rke2_acceptance.components.argocd.ignored_differences import ArgoCdSettings
-from rke2_acceptance.components.argocd.inspection import (
-    build_refusal,
-    format_app_get,
-    has_exact_revisions,
-)
+from rke2_acceptance.components.argocd.inspection import build_refusal
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
 
     from rke2_acceptance.cluster.inventory.cluster import Cluster
     from rke2_acceptance.cluster.queries.kube.argocd import IgnoredDifference
+    from rke2_acceptance.components.argocd.application_manifests import Manifest
     from rke2_acceptance.components.argocd.argocd import ArgoCd
     from rke2_acceptance.components.argocd.inspection import ApplicationInspector
 
@@ -47,9 +45,6 @@ _UNUSED: Final = "no pod uses it"
 _USE_NOT_CHECKED: Final = "its use by pods was not checked, because they cannot be listed"
 _USED: Final = "a pod uses it, and may reload it"
 _USAGES_BY_PREFERENCE: Final = (_UNUSED, _USE_NOT_CHECKED, _USED)
-_ANY_CONFIG_MAP: Final = ManagedResource(kind="ConfigMap")
-_PATH_OUTSIDE_DATA: Final = re.compile(r"/(?!data\b)\w|\.(?!.*\bdata\b)[A-Za-z]")
-"""Matches a JSON pointer or a jq expression that begins with another field than `data`."""
 _Candidate: TypeAlias = "tuple[Application, ManagedResource]"
 
 
@@ -83,11 +78,8 @@ class TargetSearch:
         self._cluster = argocd.cluster
         self._root = root
         self._risks: list[str] = []
-        self._has_unsettled_application = False
         self._syncing: Application | None = None
-        self._uncompared: Application | None = None
         self._used_names: dict[str, frozenset[str] | Unknown | None] = {}
-        self._inspected: dict[tuple[str, str], Application | None] = {}
         self.skipped: list[str] = []
         self.children: list[Child] = []
         self.shared_rules: tuple[IgnoredDifference, ...] | None = ()
@@ -96,17 +88,13 @@ class TargetSearch:
         """Return the ConfigMap that is safest to edit, or raise `InconclusiveError`."""
         self.shared_rules = self._argocd.observer_for(ArgoCdSettings).ignored_differences.refresh()
         candidates = [*self._list_candidates(self._root), *self._list_candidates_of_children()]
-        for listed, resource in sorted(candidates, key=self._rank):
-            key = (listed.namespace, listed.name)
-            if key not in self._inspected:
-                # A refresh is a change, so none is spent on a ConfigMap that cannot be edited.
-                if not self._fetch_editable(resource):
-                    continue
-                self._inspected[key] = self._inspect(listed)
-            application = self._inspected[key]
-            if application is None or resource not in self._list_config_maps(application):
+        inspected = set()
+        for application, resource in sorted(candidates, key=self._rank):
+            key = (application.namespace, application.name)
+            if key in inspected or not (config_map := self._fetch_editable(resource)):
                 continue
-            if config_map := self._fetch_editable(resource):
+            inspected.add(key)
+            if self._check_plain(application, self._inspector.read_manifests(application)):
                 usage = self._describe_usage(resource)
                 return DriftTarget(application, resource, config_map, usage)
         raise InconclusiveError(self._describe_missing_target())
@@ -118,24 +106,29 @@ class TargetSearch:
         return self._argocd.child_application.refresh(application.namespace, application.name)
 
     def require_unchanged(self, target: DriftTarget) -> Application:
-        """Return the target's Application if it still qualifies, or raise `InconclusiveError`."""
+        """Return the refreshed Application if it still qualifies, or raise `InconclusiveError`."""
         checked = target.application
         application = self.fetch_again(checked)
+        advice = "wait until it is Synced and idle"
         if application is None:
-            reason = "does not exist"
+            reason, advice = "does not exist", ""
+        elif application.has_comparison_error:
+            # Its revision is then the name of the branch, which is no new commit.
+            reason = "could not be compared with Git"
+            advice = f"repair the cause of the ComparisonError of {checked}"
         elif application.revisions != checked.revisions:
-            reason = "has moved to another revision since its manifests were checked"
+            reason = "has found a new commit in the refresh, and may be deploying it now"
         elif obstacle := get_self_heal_obstacle(application):
             reason = obstacle
-        elif application.spec != checked.spec or application.is_healthy < checked.is_healthy:
+        elif application.spec != checked.spec:
             reason = "has changed since its manifests were checked"
-        elif risks := list_status_risks(application, self.shared_rules):
+        elif risks := full_sync.list_risks(application, self.shared_rules):
             reason = f"has changed, and a full sync {risks[0]}"
         elif target.resource not in self._list_config_maps(application):
             reason = f"would no longer restore {excerpt(str(target.resource))}"
         else:
             return application
-        raise build_refusal(checked, reason, self._cluster)
+        raise build_refusal(checked, reason, self._cluster, advice)
 
     def _is_root(self, application: Application) -> bool:
         """Return whether this is a state of the root Application."""
@@ -143,7 +136,7 @@ class TargetSearch:
 
     def _list_config_maps(self, application: Application) -> list[ManagedResource]:
         """Return the Application's ConfigMaps whose edit Argo CD would heal."""
-        resources = list_drift_candidates(application, self._cluster, self.shared_rules or ())
+        resources = list_drift_candidates(application, self._cluster)
         namespace = get_target_namespace(self._cluster)
         is_root = self._is_root(application)
         return [item for item in resources if is_root or item.namespace == namespace]
@@ -155,18 +148,11 @@ class TargetSearch:
             namespace = get_target_namespace(self._cluster)
             place = "" if self._is_root(application) else f" in {namespace}"
             self.skipped.append(f"{application} manages no ConfigMap{place} that qualifies")
-            self.skipped += (
-                f"ignoreDifferences in {application} may cover the data of {excerpt(str(item))}"
-                for item in application.status.resources
-                if item.kind == "ConfigMap"
-                and any(_ignores_data(rule, item) for rule in application.spec.ignore_differences)
-            )
-        # The root's risks would also rule out a ConfigMap that is added to it.
-        is_relevant = resources or self._is_root(application)
-        if is_relevant and (risks := list_status_risks(application, self.shared_rules)):
-            self._note_risks(application, risks)
-            return []
-        return [(application, resource) for resource in resources]
+        elif obstacle := get_self_heal_obstacle(application):
+            self.skipped.append(f"{application} {obstacle}")
+        elif self._check_plain(application):
+            return [(application, resource) for resource in resources]
+        return []
 
     def _list_candidates_of_children(self) -> list[_Candidate]:
         """Return the ConfigMaps of the self-healing Applications at any depth below the root."""
@@ -201,41 +187,13 @@ class TargetSearch:
             return _USE_NOT_CHECKED
         return _USED if resource.name in used_names else _UNUSED
 
-    def _inspect(self, listed: Application) -> Application | None:
-        """Refresh the Application, and return it if a full sync would only restore an edit."""
-        self._inspector.refresh(listed)
-        application = self.fetch_again(listed)
-        if application is None:
-            raise build_refusal(listed, "does not exist", self._cluster)
-        if application.has_comparison_error:
-            self.skipped.append(f"{application} could not be compared with Git")
-            self._uncompared = application
-            return None
-        if obstacle := get_self_heal_obstacle(application):
-            self.skipped.append(f"{application} {obstacle}")
-            self._has_unsettled_application |= not application.has_failed_commit
-            return None
-        if not self._list_candidates(application):
-            return None
-        if not has_exact_revisions(application):
-            reason = "does not report the revision with which it was compared"
-            raise build_refusal(application, reason, self._cluster)
-        live = self._inspector.read_live_manifests(application)
-        in_git = self._inspector.read_git_manifests(application)
-        if risks := list_manifest_risks(application, (*in_git, *live)):
-            self._note_risks(application, risks)
-            return None
-        # Output that is empty for some other reason must not count as free of hooks.
-        if not live or not any(manifest.resource.kind == "ConfigMap" for manifest in in_git):
-            reason = "has no ConfigMap in the output of `argocd app manifests`"
-            raise build_refusal(application, reason, self._cluster)
-        return application
-
-    def _note_risks(self, application: Application, risks: Iterable[str]) -> None:
-        """Note what a full sync of the Application would do."""
+    def _check_plain(self, application: Application, manifests: Iterable[Manifest] = ()) -> bool:
+        """Return whether the Application is plain, and note the reasons if it is not."""
+        risks = full_sync.list_risks(application, self.shared_rules, manifests)
         reasons = [f"a full sync of {application} {risk}" for risk in risks]
         self._risks += reasons
         self.skipped += reasons
+        return not risks
 
     def _find_obstacle(self, child: Child) -> str:
         """Return why the child Application would not heal an edit, or "" if it would."""
@@ -266,53 +224,55 @@ class TargetSearch:
 
     def _describe_missing_target(self) -> Finding:
         """Return the finding that says how to get a ConfigMap that can be edited."""
+        steps = self._list_steps()
+        if self._syncing:
+            steps[0] = f"wait until {self._syncing} has finished its sync, or {steps[0]}"
         reasons = list(dict.fromkeys([*self._risks, *self.skipped]))
         details = reasons[:_MAX_REASONS]
         if omitted := len(reasons) - len(details):
             details.append(f"and {format_omitted(omitted)}")
-        path = get_source_path(self._cluster)
-        config_map = (
-            f"with the namespace {get_target_namespace(self._cluster)} and one key under `data`; "
-            "no pod needs it"
+        message = f"no ConfigMap of {self._root} or its children can be edited"
+        return identify(Finding(message, details=details, fix=map(Fix, steps)), self.skipped)
+
+    def _list_steps(self) -> list[str]:
+        """Return the steps after which a plain Application manages a ConfigMap."""
+        cluster, root = self._cluster, self._root
+        namespace, path = get_target_namespace(cluster), get_source_path(cluster)
+        added = ManagedResource(kind="ConfigMap", namespace=namespace, name="drift-check")
+        content = f"with the namespace {namespace} and one key under `data`; no pod needs it"
+        if not self._risks and self._stays_plain_with(added):
+            return [f"add a ConfigMap to Git under {path}, {content}"]
+        allow = (
+            f"make sure that the AppProject {excerpt(root.spec.project)} allows Applications in "
+            f"the namespace {get_argocd_namespace(cluster)}, or every sync of {root} will fail"
         )
-        diagnose = []
-        if uncompared := self._uncompared:
-            advice = f"repair the cause of the ComparisonError of {uncompared}"
-            diagnose.append(format_app_get(uncompared, self._cluster))
-        elif self._has_unsettled_application:
-            advice = (
-                "the refresh may have found a new commit; wait until the Application is Synced "
-                "and idle"
-            )
-        elif any(_ignores_data(rule, _ANY_CONFIG_MAP) for rule in self.shared_rules or ()):
-            advice = (
-                "narrow the ignoreDifferences rule in argocd-cm that may cover the data of every "
-                "ConfigMap"
-            )
-        elif self._risks:
-            advice = (
-                f"add a child Application to Git under {path} that has automated.selfHeal and "
-                f"manages only one ConfigMap, {config_map}"
-            )
-            if self.shared_rules is None:
-                advice = f"let the kubeconfig's user read the ConfigMap argocd-cm, or {advice}"
-            elif any(rule.kind in {"*", "ConfigMap"} for rule in self.shared_rules):
-                advice += "; give that Application the sync option RespectIgnoreDifferences=true"
-        else:
-            advice = f"add a ConfigMap to Git under {path}, {config_map}"
-            details.append(
-                "system namespaces, hooks, and objects that are ignored, not Synced or due for "
-                "pruning are excluded"
-            )
-        if self._syncing:
-            advice = f"wait until {self._syncing} has finished its sync, or {advice}"
-        finding = Finding(
-            f"no ConfigMap of {self._root} or its children can be edited",
-            details=details,
-            diagnose=diagnose,
-            fix=[Fix(advice)],
+        add_child = (
+            f"add a child Application to Git under {path} that has automated.selfHeal and "
+            f"manages only one ConfigMap, {content}. That commit starts a full sync of {root}, "
+            "so treat it as a deployment"
         )
-        return identify(finding, self.skipped)
+        if self.shared_rules is None:
+            return [
+                f"let the kubeconfig's user read the ConfigMap argocd-cm, or {allow}",
+                add_child,
+            ]
+        if any(rule.matches(added) for rule in self.shared_rules):
+            narrow = (
+                "narrow the ignoreDifferences rule in argocd-cm so that it matches no ConfigMap, "
+                "after you have copied it to the Applications that need it"
+            )
+            return [narrow, allow, add_child]
+        return [allow, add_child]
+
+    def _stays_plain_with(self, added: ManagedResource) -> bool:
+        """Return whether the root is known to be plain once it manages this object too."""
+        status = self._root.status
+        status = structs.replace(status, resources=(*status.resources, added))
+        root = replace(self._root, status=status)
+        if not self._check_plain(root):
+            return False
+        manifests = value_or_unknown(lambda: self._inspector.read_manifests(self._root))
+        return not isinstance(manifests, Unknown) and self._check_plain(root, manifests)
 
 
 def get_self_heal_obstacle(application: Application) -> str:
@@ -336,20 +296,18 @@ def get_self_heal_obstacle(application: Application) -> str:
 
 
 def list_drift_candidates(
-    application: Application, cluster: Cluster, shared_rules: Iterable[IgnoredDifference] = ()
+    application: Application, cluster: Cluster
 ) -> tuple[ManagedResource, ...]:
     """Return the managed ConfigMaps that are safe to edit, in the Application's order.
 
     Those that Kubernetes, Cilium or Argo CD depend on are excluded. Other kinds are never edited,
     because that could destroy data, credentials or dependent objects.
     """
-    rules = (*application.spec.ignore_differences, *shared_rules)
     return tuple(
         resource
         for resource in application.status.resources
         if (resource.group, resource.kind) == ("", "ConfigMap")
         and _is_synced_from_git(resource)
-        and not any(_ignores_data(rule, resource) for rule in rules)
         and resource.name != "kube-root-ca.crt"
         and resource.namespace not in {"", get_argocd_namespace(cluster)}
         and not resource.namespace.startswith(("kube-", "cilium"))
@@ -359,12 +317,6 @@ def list_drift_candidates(
 def _is_synced_from_git(resource: ManagedResource) -> bool:
     """Return whether Argo CD keeps it as in Git. It ignores hooks and what has left Git."""
     return resource.sync == "Synced" and not (resource.hook or resource.requires_pruning)
-
-
-def _ignores_data(rule: IgnoredDifference, resource: ManagedResource) -> bool:
-    """Return whether the `ignoreDifferences` rule may cover the ConfigMap's data."""
-    paths = (*rule.json_pointers, *rule.jq_path_expressions)
-    return rule.matches(resource) and not all(map(_PATH_OUTSIDE_DATA.match, paths))
 
 
 def get_uneditable_reason(config_map: ConfigMap | None) -> str:

@@ -1,4 +1,4 @@
-"""Finds what a full sync of an Application would do besides restoring an edited ConfigMap.
+"""Decides whether an Application is plain: a full sync would only restore an edited ConfigMap.
 
 Argo CD sometimes heals only the edited object, but an Application does not show whether it will.
 Every heal is therefore assumed to be a full sync. Each risk is worded to follow "a full sync".
@@ -6,16 +6,19 @@ Every heal is therefore assumed to be a full sync. Each risk is worded to follow
 
 from __future__ import annotations
 
+import re
 from typing import TYPE_CHECKING, Final
 
 from msgspec import structs
 
 from rke2_acceptance.cluster.queries.results import excerpt
+from rke2_acceptance.common.messages.text import sanitize
 from rke2_acceptance.components.argocd.application_manifests import (
     HELM_HOOK,
     HOOK,
     SYNC_OPTIONS,
     SYNC_WAVE,
+    Manifest,
 )
 
 if TYPE_CHECKING:
@@ -27,113 +30,105 @@ if TYPE_CHECKING:
         Operation,
     )
     from rke2_acceptance.components.argocd.application import Application
-    from rke2_acceptance.components.argocd.application_manifests import Manifest
 
 _HELM_SYNC_HOOKS: Final = frozenset({"pre-install", "post-install", "pre-upgrade", "post-upgrade"})
 """A sync does not run Helm's other hooks, such as tests."""
-_REPLACING_OPTIONS: Final = ("Force=true", "Replace=true")
+_MAX_OPTIONS_LENGTH: Final = 120
+_HARMLESS_OPTIONS: Final = re.compile(
+    r"(ApplyOutOfSyncOnly|ClientSideApplyMigration|CreateNamespace|Delete|FailOnSharedResource"
+    r"|Prune|PruneLast|PrunePropagationPolicy|SkipDryRunOnMissingResource|Validate)=\w+"
+    r"|(Force|Replace|RespectIgnoreDifferences|ServerSideApply)=false"
+)
+"""With these, a sync writes nothing to an object that exists and is Synced.
+
+A server-side apply removes the fields that `kubectl apply` has added, and RespectIgnoreDifferences
+does not protect a Secret that Git has as `stringData`. Neither shows as a difference beforehand.
+"""
 
 
-def list_status_risks(
-    application: Application, shared_rules: Sequence[IgnoredDifference] | None
+def list_risks(
+    application: Application,
+    shared_rules: Sequence[IgnoredDifference] | None,
+    manifests: Iterable[Manifest] = (),
 ) -> list[str]:
-    """Return the risks that the Application itself shows.
+    """Return why the Application is not plain. Only a call with its manifests finds every reason.
 
     Args:
         application: It must be Synced, or else its objects look the same as leftovers.
         shared_rules: The `ignoreDifferences` rules in argocd-cm, or None if they cannot be read.
+        manifests: Its objects, both live and in Git.
     """
-    policy = application.spec.sync_policy
+    spec, resources = application.spec, application.status.resources
+    kinds = [item.kind for item in resources if (item.group, item.kind) != ("", "Namespace")]
+    # No wave can wait for a Namespace or a ConfigMap, and neither has pods that could be replaced.
+    is_minimal = kinds == ["ConfigMap"]
     risks = []
-    for resource in application.status.resources:
-        if resource.hook:
-            risks.append(_describe_hook(resource))
+
+    def check_options(subject: str, options: Iterable[str]) -> None:
+        allowed = {"", "ServerSideApply=true"} if is_minimal else {""}
+        if risky := {item for item in options if not _HARMLESS_OPTIONS.fullmatch(item)} - allowed:
+            verb = "replace" if risky & {"Force=true", "Replace=true"} else "change"
+            names = sanitize(", ".join(sorted(risky)), _MAX_OPTIONS_LENGTH)
+            risks.append(f"could {verb} {subject} ({names})")
+
+    for manifest in _list_objects(application, manifests):
+        resource = manifest.resource
+        name = excerpt(str(resource))
+        is_helm_hook = not _HELM_SYNC_HOOKS.isdisjoint(manifest.list_values(HELM_HOOK))
+        if resource.hook or is_helm_hook or HOOK in manifest.annotations:
+            risks.append(f"could run the hook {name}")
         elif resource.requires_pruning:
-            risks.append(f"could delete {excerpt(str(resource))}, which is not in Git")
-        elif resource.sync_wave and not application.is_healthy:
-            risks.append(_describe_wave(resource))
-    if "Replace=true" in policy.sync_options:
-        risks.append("would replace every object (Replace=true), and so reset what is not in Git")
-    if policy.managed_namespace_metadata is not None:
-        namespace = excerpt(application.spec.destination.namespace)
-        risks.append(
-            f"would reset the labels and annotations of the namespace {namespace} "
-            "(managedNamespaceMetadata)"
-        )
-    if not policy.respects_ignored_differences:
-        risks += _describe_ignored_fields(application, shared_rules)
-    return risks
-
-
-def _describe_ignored_fields(
-    application: Application, shared_rules: Sequence[IgnoredDifference] | None
-) -> Iterator[str]:
-    """Yield a risk for each object that may differ from Git although it is Synced."""
-    for resource in application.status.resources:
-        if resource.hook or resource.requires_pruning:
-            continue
-        if any(rule.matches(resource) for rule in application.spec.ignore_differences):
-            reason = "ignoreDifferences in the Application"
-        elif any(rule.matches(resource) for rule in shared_rules or ()):
-            reason = "ignoreDifferences in argocd-cm"
-        elif shared_rules is None and resource.kind != "ConfigMap":
-            reason = "argocd-cm was not checked, because reading it is forbidden"
+            risks.append(f"could delete {name}, which is not in Git")
         else:
-            continue
-        yield f"could overwrite ignored fields of {excerpt(str(resource))} ({reason})"
+            check_options(name, manifest.list_values(SYNC_OPTIONS))
+            has_wave = resource.sync_wave or manifest.annotations.get(SYNC_WAVE, "0") != "0"
+            if has_wave and not is_minimal:
+                risks.append(f"could hang, because {name} has a sync-wave")
+            if reason := _find_ignoring_rule(resource, spec.ignore_differences, shared_rules):
+                risks.append(f"could overwrite ignored fields of {name} ({reason})")
+    check_options("any of its objects", spec.sync_policy.sync_options)
+    if spec.sync_policy.managed_namespace_metadata is not None:
+        risks.append(
+            "would reset the labels and annotations of the namespace "
+            f"{excerpt(spec.destination.namespace)} (managedNamespaceMetadata)"
+        )
+    return list(dict.fromkeys(risks))
 
 
-def list_manifest_risks(application: Application, manifests: Iterable[Manifest]) -> list[str]:
-    """Return the risks in the annotations of the Application's objects, live and in Git."""
+def _list_objects(application: Application, manifests: Iterable[Manifest]) -> Iterator[Manifest]:
+    """Yield the objects of the status, which has no annotations, and those of the manifests."""
+    resources = application.status.resources
+    yield from (Manifest(resource, {}) for resource in resources)
     # Git may omit the namespace, and the same object must be named only once.
-    cluster_scoped = {
-        (resource.kind, resource.name)
-        for resource in application.status.resources
-        if not resource.namespace
-    }
-    risks = []
+    cluster_scoped = {(item.kind, item.name) for item in resources if not item.namespace}
     for manifest in manifests:
         resource = manifest.resource
         if not resource.namespace and (resource.kind, resource.name) not in cluster_scoped:
             resource = structs.replace(resource, namespace=application.spec.destination.namespace)
-        is_helm_hook = not _HELM_SYNC_HOOKS.isdisjoint(manifest.list_values(HELM_HOOK))
-        options = [
-            item for item in _REPLACING_OPTIONS if item in manifest.list_values(SYNC_OPTIONS)
-        ]
-        if HOOK in manifest.annotations or is_helm_hook:
-            risks.append(_describe_hook(resource))
-        elif options:
-            risks.append(f"could replace {excerpt(str(resource))} ({', '.join(options)})")
-        elif SYNC_WAVE in manifest.annotations and not application.is_healthy:
-            risks.append(_describe_wave(resource))
-    return list(dict.fromkeys(risks))
+        yield manifest._replace(resource=resource)
 
 
-def _describe_hook(resource: ManagedResource) -> str:
-    """Return the risk of a hook."""
-    return f"could run the hook {excerpt(str(resource))}"
+def _find_ignoring_rule(
+    resource: ManagedResource,
+    own_rules: Iterable[IgnoredDifference],
+    shared_rules: Iterable[IgnoredDifference] | None,
+) -> str:
+    """Return why the object may differ from Git although it is Synced, or "" if it cannot."""
+    if any(rule.matches(resource) for rule in own_rules):
+        return "ignoreDifferences in the Application"
+    if any(rule.matches(resource) for rule in shared_rules or ()):
+        return "ignoreDifferences in argocd-cm"
+    if shared_rules is None and resource.kind != "ConfigMap":
+        return "argocd-cm was not checked, because reading it is forbidden"
+    return ""
 
 
-def _describe_wave(resource: ManagedResource) -> str:
-    """Return the risk of a sync wave, which starts only when the earlier waves are healthy."""
-    return (
-        f"could hang, because {excerpt(str(resource))} has a sync-wave and the Application is "
-        "not Healthy"
-    )
-
-
-def list_side_effects(sync: Operation, checked_revisions: Sequence[str]) -> list[str]:
+def list_side_effects(sync: Operation) -> list[str]:
     """Return what a sync has done besides updating objects, each worded to follow "it".
 
     An unchanged object can be `configured` or `serverside-applied` too, so those mean nothing.
     """
     effects = []
-    revisions = sync.result.revisions or (sync.result.revision,)
-    effects += [
-        f"applied the revision {excerpt(revision)}, which was not checked"
-        for revision in dict.fromkeys(revisions)
-        if revision and revision not in checked_revisions
-    ]
     for resource in sync.result.resources:
         name = excerpt(str(resource))
         if resource.hook_type:

@@ -1,4 +1,4 @@
-"""Brings an Application up to date with Git and reads its manifests, before the drift drill."""
+"""Reads an Application's manifests and brings it up to date with Git, before the drift drill."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ import re
 from functools import partial
 from typing import TYPE_CHECKING, Final
 
-from rke2_acceptance.cluster.queries.findings import Diagnose, Finding, Hint
+from rke2_acceptance.cluster.queries.findings import Diagnose, Finding, Fix, Hint
 from rke2_acceptance.cluster.queries.milestones import REFRESHING
 from rke2_acceptance.cluster.queries.requests import CommandResult
 from rke2_acceptance.cluster.queries.results import parse_stdout
@@ -38,11 +38,14 @@ def format_app_get(application: Application, cluster: Cluster, *options: str) ->
     return Diagnose(format_argocd_hint(cluster, "app", "get", name, *options))
 
 
-def build_refusal(application: Application, reason: str, cluster: Cluster) -> InconclusiveError:
+def build_refusal(
+    application: Application, reason: str, cluster: Cluster, advice: str = ""
+) -> InconclusiveError:
     """Return the error that ends the drill before its edit. The reason follows the name."""
-    hint = format_app_get(application, cluster)
+    message = f"nothing was edited, because {application} {reason}"
+    diagnose = [format_app_get(application, cluster)]
     return InconclusiveError(
-        Finding(f"nothing was edited, because {application} {reason}", hint=hint)
+        Finding(message, diagnose=diagnose, fix=[Fix(advice)] if advice else ())
     )
 
 
@@ -59,7 +62,7 @@ def build_revision_options(application: Application) -> list[str]:
     return options
 
 
-def has_exact_revisions(application: Application) -> bool:
+def _has_exact_revisions(application: Application) -> bool:
     """Return whether the status has a commit, or a chart's version, for every source.
 
     Argo CD resolves the name of a branch from a cache, which can be minutes old.
@@ -109,6 +112,20 @@ class ApplicationInspector:
             hint=controller_logs_command(self._context.cluster),
             subjects=[get_controller_subject(application)],
         )
+
+    def read_manifests(self, application: Application) -> tuple[Manifest, ...]:
+        """Return the Application's objects in Git and in the cluster."""
+        cluster = self._context.cluster
+        if not _has_exact_revisions(application):
+            reason = "does not report the revision with which it was compared"
+            raise build_refusal(application, reason, cluster)
+        live, in_git = self.read_live_manifests(application), self.read_git_manifests(application)
+        # Output that is empty for some other reason must not count as free of hooks.
+        is_listed = any(item.kind == "ConfigMap" for item in application.status.resources)
+        if is_listed and not (live and any(item.resource.kind == "ConfigMap" for item in in_git)):
+            reason = "has no ConfigMap in the output of `argocd app manifests`"
+            raise build_refusal(application, reason, cluster)
+        return (*in_git, *live)
 
     def read_live_manifests(self, application: Application) -> tuple[Manifest, ...]:
         """Return the Application's objects in the cluster, whose annotations a sync obeys too."""

@@ -170,27 +170,6 @@ def test_a_config_map_that_argo_cd_does_not_heal_is_not_chosen(changes):
     assert [row.name for row in chosen] == ["settings"]
 
 
-@pytest.mark.parametrize(
-    ("rule", "chosen"),
-    [
-        ({"kind": "ConfigMap", "name": "first", "jsonPointers": ["/data"]}, "settings"),
-        (
-            {"group": "*", "kind": "*", "name": "first", "jqPathExpressions": [".data.a"]},
-            "settings",
-        ),
-        ({"kind": "*", "name": "first", "jqPathExpressions": [".spec.a, .data.b"]}, "settings"),
-        ({"kind": "*", "name": "first", "jqPathExpressions": [".. | .a?"]}, "settings"),
-        ({"kind": "ConfigMap", "jsonPointers": ["/metadata/labels"]}, "first"),
-        ({"kind": "*", "jqPathExpressions": [".webhooks[]?.clientConfig.caBundle"]}, "first"),
-        ({"group": "apps", "kind": "Deployment", "jsonPointers": ["/spec/replicas"]}, "first"),
-    ],
-)
-def test_a_config_map_whose_data_is_ignored_is_not_chosen(rule, chosen):
-    rows = [ROW | {"name": name, "status": "Synced"} for name in ("first", "settings")]
-    app = application({"status.resources": rows, "spec.ignoreDifferences": [rule]})
-    assert list_drift_candidates(app, CLUSTER)[0].name == chosen
-
-
 def test_a_key_that_a_controller_added_is_not_edited():
     applied = {"kubectl.kubernetes.io/last-applied-configuration": '{"data": {"region": "gra"}}'}
     assert (

@@ -54,6 +54,11 @@ class ArgoCdHosts(Hosts):
         arguments = (command.partition(" argocd app ")[2] for command in commands)
         return [text.partition(" --port-forward")[0] for text in arguments if text]
 
+    @property
+    def refreshed(self):
+        """Return the name of each Application that was refreshed."""
+        return [text.split()[1] for text in self.argocd_commands if "--refresh" in text]
+
     def read_application(self):
         return self.applications.pop(0) if len(self.applications) > 1 else self.applications[0]
 
@@ -97,9 +102,9 @@ def test_an_edit_that_argo_cd_heals_is_not_reverted(hosts):
     run_drift_drill(hosts)
     assert hosts.changes == [EDIT]
     assert hosts.argocd_commands == [
-        "get root --refresh",
         "manifests root --source=live",
         "manifests root --revision=b610209",
+        "get root --refresh",
     ]
     assert hosts.events[-1] == "log recovery: done"
 
@@ -129,7 +134,7 @@ def test_nothing_is_edited_unless_every_precondition_holds(hosts, state, error, 
     with pytest.raises(error, match=message):
         run_drift_drill(hosts)
     assert hosts.changes == []
-    assert hosts.argocd_commands == []
+    assert hosts.refreshed == []
 
 
 def test_an_edit_that_is_not_healed_is_reverted_despite_a_stop_file(hosts):
@@ -157,7 +162,7 @@ def test_a_config_map_whose_changes_argo_cd_would_ignore_is_not_edited(hosts, sc
     hosts.applications = [
         application({"spec.ignoreDifferences": [rule], "status.resources": resources})
     ]
-    with pytest.raises(InconclusiveError, match="manages no ConfigMap"):
+    with pytest.raises(InconclusiveError, match="ignoreDifferences in the Application"):
         run_drift_drill(hosts)
     assert hosts.changes == []
 

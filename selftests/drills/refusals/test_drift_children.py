@@ -107,14 +107,10 @@ def test_a_grandchild_is_found_despite_a_cycle_and_an_unreadable_sibling(hosts):
 )
 def test_an_unsuitable_child_is_not_edited_even_if_it_was_suitable_at_first(hosts, state):
     hosts.children["web"] = [state]
-    with pytest.raises(InconclusiveError, match="add a ConfigMap to Git under kubernetes/platform"):
+    with pytest.raises(InconclusiveError, match="to Git under kubernetes/platform"):
         run_drill(hosts)
     hosts.flags.clear()
     hosts.children["web"] = [child(), state]
-    with pytest.raises(InconclusiveError, match=r"can be edited|nothing was edited"):
-        run_drill(hosts)
-    hosts.flags.clear()
-    hosts.children["web"] = [child(), child(), state]
     with pytest.raises(InconclusiveError, match="nothing was edited"):
         run_drill(hosts)
     assert hosts.changes == []

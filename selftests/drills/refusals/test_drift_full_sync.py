@@ -76,6 +76,8 @@ def assert_edited(hosts):
         ("unseen-commit: its child", RUNS_HOOK),
         ("extraneous-pruned-partial: ", PRUNES),
         ("extraneous-pruned-full: ", PRUNES),
+        ("ssa-new-commit: ", "could change any of its objects (ServerSideApply=true)"),
+        ("ignore-respected: ", "could overwrite ignored fields of `Deployment platform/web`"),
         ("ignore-new-commit: ", "could overwrite ignored fields of `Deployment platform/web`"),
     ],
 )
@@ -106,6 +108,7 @@ def test_harm_that_only_the_manifests_show_is_refused(hosts, state, option, mani
     hosts.children["web"] = [captured_application(state)]
     hosts.intercept(option, captured_reply(manifests))
     assert risk in refuse(hosts)
+    assert hosts.refreshed == []
 
 
 def test_a_rule_in_argocd_cm_is_refused(hosts):
@@ -114,24 +117,19 @@ def test_a_rule_in_argocd_cm_is_refused(hosts):
     assert "`Deployment platform/web` (ignoreDifferences in argocd-cm)" in refuse(hosts)
 
 
-def test_the_advice_is_enough_if_a_rule_matches_every_object(hosts):
-    hosts.settings = {f"{RULE_KEY}.all": REPLICAS}
-    assert "RespectIgnoreDifferences=true" in refuse(hosts)
-    hosts.flags.clear()
-    respecting = child({"spec.syncPolicy.syncOptions": ["RespectIgnoreDifferences=true"]})
-    hosts.children["web"] = [respecting]
-    assert_edited(hosts)
-
-
-def test_a_config_map_whose_data_argocd_cm_ignores_is_not_edited(hosts):
-    hosts.settings = {f"{RULE_KEY}.ConfigMap": "jsonPointers: [/data/region]"}
+@pytest.mark.parametrize("kind", ["all", "ConfigMap"])
+def test_the_advice_is_enough_if_a_rule_in_argocd_cm_matches_every_config_map(hosts, kind):
+    hosts.settings = {f"{RULE_KEY}.{kind}": "jsonPointers: [/data/region]"}
     assert "narrow the ignoreDifferences rule in argocd-cm" in refuse(hosts)
+    hosts.flags.clear()
+    hosts.settings = {f"{RULE_KEY}.apps_Deployment": REPLICAS}
+    assert_edited(hosts)
 
 
 def test_a_rule_of_the_application_that_covers_the_data_is_named(hosts):
     rule = {"kind": "ConfigMap", "jsonPointers": ["/data/ca.crt"]}
     hosts.children["web"] = [child({"spec.ignoreDifferences": [rule]})]
-    assert "ignoreDifferences in Application web may cover the data of" in refuse(hosts)
+    assert "`ConfigMap platform/settings` (ignoreDifferences in the Application)" in refuse(hosts)
 
 
 def test_empty_live_manifests_do_not_count_as_harmless(hosts):
@@ -149,6 +147,27 @@ def test_no_config_map_is_advised_for_a_root_that_has_a_hook(hosts):
     reason = refuse(hosts)
     assert RUNS_HOOK in reason
     assert "add a child Application" in reason
+
+
+@pytest.mark.parametrize(
+    ("changes", "manifests", "advice"),
+    [
+        ({}, "a plain root.", "add a ConfigMap"),
+        ({}, HOOK_IN_GIT, "add a child Application"),
+        ({}, "logged out", "add a child Application"),
+        ({"spec.ignoreDifferences": [{"kind": "ConfigMap"}]}, "a plain root.", "add a child"),
+        ({"spec.syncPolicy.syncOptions": ["ServerSideApply=true"]}, "a plain root.", "add a child"),
+    ],
+)
+def test_a_config_map_is_advised_only_for_a_root_that_stays_plain(
+    hosts, changes, manifests, advice
+):
+    hosts.applications = [child(changes, name="root", resources=[WEB])]
+    hosts.intercept("app manifests", captured_reply(manifests))
+    reason = refuse(hosts)
+    assert advice in reason
+    assert ("allows Applications in the namespace argocd" in reason) == ("child" in advice)
+    assert hosts.refreshed == []
 
 
 def test_a_forbidden_argocd_cm_is_reported_as_not_checked(hosts):
@@ -184,8 +203,8 @@ def test_the_sync_waves_that_made_a_heal_hang_are_refused(hosts):
         ("plain-root: ", "a plain root."),
         ("plain-root-new-commit: ", "a plain root."),
         ("plain-root-second-after-commit: ", "an app of apps."),
-        ("ignore-respected: ", "Git has no sync option"),
-        ("ssa-new-commit: ", "a Helm chart with a test"),
+        ("plain-root: ", "Git has no sync option"),
+        ("plain-root: ", "a Helm chart with a test"),
         ("sources-new-commit: ", "Git has no sync option"),
     ],
 )
@@ -216,7 +235,7 @@ def test_each_source_gets_its_revision_and_position(hosts, sources, revisions, o
     changes = {"spec.sources": sources, "status.sync": sync, "metadata.namespace": "team"}
     hosts.children["web"] = [child(changes)]
     assert_edited(hosts)
-    assert hosts.argocd_commands[-1] == f"manifests team/web {options}"
+    assert hosts.argocd_commands[-2] == f"manifests team/web {options}"
 
 
 @pytest.mark.parametrize(
@@ -233,32 +252,49 @@ def test_nothing_is_edited_without_an_exact_revision(hosts, changes):
     assert "does not report the revision" in refuse(hosts)
 
 
-def test_the_manifests_are_those_of_the_commit_that_the_refresh_found(hosts):
-    hosts.children["web"] = [child(), child({"status.sync.revision": "c0ffee1"})]
+def test_the_refresh_is_logged_before_the_edit(hosts):
     assert_edited(hosts)
-    assert hosts.argocd_commands[-1] == "manifests web --revision=c0ffee1"
     assert hosts.events.index("log refresh the Application: sending") < hosts.events.index(EDIT)
+
+
+@pytest.mark.parametrize("sync_status", ["Synced", "OutOfSync"])
+def test_a_refresh_that_finds_a_new_commit_ends_the_drill_until_it_is_synced(hosts, sync_status):
+    new = {"status.sync.revision": "c0ffee1"}
+    hosts.set_root_resources(child_row("web"), child_row("shop"))
+    hosts.children["shop"] = [child(name="shop")]
+    hosts.children["web"] = [child(), child(new, {"status.sync.status": sync_status})]
+    assert "Application web has found a new commit in the refresh" in refuse(hosts)
+    assert hosts.refreshed == ["web"]
+    hosts.flags.clear()
+    hosts.children["web"] = [child(new)]
+    assert_edited(hosts)
+    assert hosts.argocd_commands[-2] == "manifests web --revision=c0ffee1"
+
+
+def test_a_new_commit_of_the_root_is_named_as_such(hosts):
+    new = {"status.sync": {"revision": "c0ffee1", "status": "OutOfSync"}}
+    hosts.applications = [child(name="root"), child(name="root"), child(new, name="root")]
+    assert "Application root has found a new commit in the refresh" in refuse(hosts)
 
 
 @pytest.mark.parametrize(
     ("changes", "reason"),
     [
-        ({"status.sync.revision": "c0ffee1"}, "has moved to another revision"),
         ({"spec.source.helm.valuesObject": {"migrate": True}}, "has changed since"),
-        ({"status.health.status": "Degraded"}, "has changed since"),
+        ({"status.resources": [SETTINGS | {"name": "other"}]}, "would no longer restore"),
         ({"status.resources": [SETTINGS, WEB | {"requiresPruning": True}]}, "could delete"),
     ],
 )
 def test_nothing_is_edited_if_the_application_changes_after_its_check(hosts, changes, reason):
-    hosts.children["web"] = [child(), child(), child(changes)]
+    hosts.children["web"] = [child(), child(changes)]
     assert reason in refuse(hosts)
 
 
 @pytest.mark.parametrize("state", ["the same in a child", "edited during"])
 def test_an_application_that_is_not_synced_and_idle_after_the_refresh_is_refused(hosts, state):
     hosts.children["web"] = [child(), captured_application(state, STATES)]
-    assert "wait until the Application is Synced and idle" in refuse(hosts)
-    assert hosts.argocd_commands == ["get web --refresh"]
+    assert "wait until it is Synced and idle" in refuse(hosts)
+    assert hosts.refreshed == ["web"]
 
 
 def test_a_comparison_that_fails_in_the_refresh_is_not_taken_for_a_new_commit(hosts):
@@ -266,7 +302,7 @@ def test_a_comparison_that_fails_in_the_refresh_is_not_taken_for_a_new_commit(ho
     reason = refuse(hosts)
     assert "repair the cause of the ComparisonError of Application web" in reason
     assert "argocd app get web --port-forward" in reason
-    assert hosts.argocd_commands == ["get web --refresh"]
+    assert hosts.refreshed == ["web"]
 
 
 @pytest.mark.parametrize(
@@ -326,7 +362,7 @@ def test_a_refresh_that_does_not_finish_points_to_the_controller(hosts):
 def test_nothing_is_refreshed_if_the_log_cannot_be_written(hosts):
     hosts.unlogged.add("refresh the Application")
     assert "the apply log cannot be written" in refuse(hosts)
-    assert hosts.argocd_commands == []
+    assert hosts.refreshed == []
 
 
 @pytest.mark.parametrize(
@@ -347,15 +383,61 @@ def test_a_heal_that_fails_still_names_the_hook_that_ran(hosts):
     hook = ROW | {"kind": "Job", "name": "migrate", "hookType": "PreSync"}
     failed = HEALING | {"phase": "Failed", "syncResult": {"resources": [hook]}}
     hosts.effects[EDIT] = lambda: hosts.children.update(web=[child({LAST_SYNC: failed})])
-    with pytest.raises(CheckFailedError):
+    with pytest.raises(CheckFailedError, match="it ran the hook `Job platform/migrate`"):
         run_drill(hosts)
     assert hosts.changes == [EDIT, REVERT]
-    assert "it ran the hook `Job platform/migrate`" in hosts.facts[WARNINGS][0]
 
 
-def test_the_sync_before_the_edit_causes_no_warning(hosts):
+def heal_with(hosts, *rows, revision="b610209"):
+    def heal():
+        hosts.config_map = build_config_map()
+        result = {"revision": revision, "resources": rows}
+        hosts.children["web"] = [child({LAST_SYNC: HEALING | {"syncResult": result}})]
+
+    hosts.effects[EDIT] = heal
+
+
+@pytest.mark.parametrize(
+    ("fields", "effect"),
+    [
+        ({"hookType": "PostSync"}, "ran the hook"),
+        ({"status": "Pruned"}, "pruned"),
+        ({"message": "deployment.apps/web replaced"}, "replaced"),
+        ({"message": "deployment.apps/web created"}, "created"),
+    ],
+)
+@pytest.mark.parametrize("message", ["configured", "unchanged"])
+def test_a_heal_that_did_more_fails_even_if_no_drift_was_seen(hosts, fields, effect, message):
+    heal_with(hosts, ROW | {"message": f"configmap/settings {message}"}, WEB | fields)
+    with pytest.raises(CheckFailedError, match=f"it {effect} `Deployment platform/web`") as failure:
+        run_drill(hosts)
+    assert re.search(r"--accept='\S+: REASON' --operator=NAME", str(failure.value))
+    assert hosts.changes == [EDIT]
+
+
+def test_harm_outranks_an_application_that_can_no_longer_be_read(hosts):
+    running = HEALING | {
+        "phase": "Running",
+        "syncResult": {"resources": [WEB | {"status": "Pruned"}]},
+    }
+    states = [child({LAST_SYNC: running}), InconclusiveError("forbidden")]
+    hosts.effects[EDIT] = lambda: hosts.children.update(web=states)
+    with pytest.raises(CheckFailedError, match="it pruned"):
+        run_drill(hosts)
+    assert hosts.changes == [EDIT, REVERT]
+
+
+def test_another_revision_alone_only_warns(hosts):
+    heal_with(hosts, ROW, revision="c0ffee1")
+    run_drill(hosts)
+    (warning,) = hosts.facts[WARNINGS]
+    assert "the revision `c0ffee1`, which was not checked" in warning
+
+
+def test_the_sync_before_the_edit_is_not_blamed_on_it(hosts):
     hosts.children["web"] = [captured_application("plain-root: ")]
     del hosts.effects[EDIT]
-    with pytest.raises(CheckFailedError):
+    with pytest.raises(CheckFailedError) as failure:
         run_drill(hosts)
+    assert "did more than" not in str(failure.value)
     assert WARNINGS not in hosts.facts

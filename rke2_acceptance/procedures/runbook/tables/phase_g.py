@@ -128,7 +128,7 @@ GATES: tuple[Gate, ...] = (
         id="G.7",
         short_title="the root Application's sync succeeded",
         phase=Phase.G,
-        title="a sync of the root Application has Succeeded, and no further sync is needed",
+        title="a sync of the root Application has Succeeded",
         section=f"{_SECTION}, first app sync, steps 18-19",
         stop="the sync did not succeed: read its message, correct Git, never the cluster",
         queries=("argocd.application",),
@@ -161,7 +161,7 @@ GATES: tuple[Gate, ...] = (
         stop="drift is not seen or not healed: Git is not the desired state; correct it by a Git "
         "revert",
         drill=True,
-        impact="edits a ConfigMap that Argo CD manages",
+        impact="refreshes an Application, which deploys any new commit, and edits its ConfigMap",
         needs_authorization=True,
         deferrable=True,
         depends_on=("G.4", "G.6", "G.7"),
@@ -171,8 +171,9 @@ GATES: tuple[Gate, ...] = (
         ),
         extra_demands=(
             "The root Application or a self-healing child must manage a ConfigMap, because "
-            "editing another kind of object could destroy data. A full sync of that Application "
-            "must do nothing but restore the edit, because any heal can be one."
+            "editing another kind of object could destroy data. That Application must be plain, "
+            "because any heal can be a full sync, and the heal must run no hook and must not "
+            "prune, replace or create an object."
         ),
         acceptable=True,
         keeps_history=False,

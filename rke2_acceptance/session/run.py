@@ -84,9 +84,13 @@ class Run(RunState):
     def close(self) -> None:
         """Release the lock and close the bastion connection, if there are any."""
         self.unlock()
+        self.disconnect()
+        self.liveness.release()
+
+    def disconnect(self) -> None:
+        """Close the bastion connection if there is one, and clear the progress line."""
         if "client" in self.__dict__:
             self.client.close()
-        self.liveness.release()
         self.live.clear()
 
     def begin_phase(self, phase: Step) -> None:

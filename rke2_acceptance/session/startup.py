@@ -46,14 +46,20 @@ if TYPE_CHECKING:
     from rke2_acceptance.procedures.model.declarations import Declarations
     from rke2_acceptance.session.commands.dry_run import PlanSection
     from rke2_acceptance.session.interrupts import SignalHandler
+    from rke2_acceptance.session.output.live import LiveLine
 
 
 def start_run(
-    config: pytest.Config, gates: list[pytest.Item], signals: SignalHandler, **fields: Any
+    config: pytest.Config,
+    gates: list[pytest.Item],
+    signals: SignalHandler,
+    live: LiveLine | None = None,
+    **fields: Any,
 ) -> Run:
     """Start the run that the command line describes, or raise `UsageError`.
 
-    The `fields` are added to its `run-start` line.
+    The `fields` are added to its `run-start` line. Gates, drills and a run without tests, which
+    records a person's decision, are refused on an outdated copy of the log.
     """
     option, cluster = config.option, config.stash[CLUSTER]
     selected = [
@@ -72,6 +78,10 @@ def start_run(
     texts = {gate_id: text for gate_id, text in texts.items() if gate_id not in reasons}
     try:
         run = Run(cluster, target.open_ledger(config), selected, get_operator_name(option.operator))
+        run.live = live or run.live
+        # Health, rolls and restores take nothing from the gates' verdicts, and may use any log.
+        if "roll_step" not in fields:
+            _refuse_outdated_copy(run, signals)
         run.adoption = config.stash.get(adopting.ADOPTION, {})
         run.left_out = config.stash.get(LEFT_OUT_GATES, [])
         attesting.require_drills_attestable(
@@ -93,6 +103,9 @@ def start_run(
     except (LedgerError, pytest.UsageError) as error:
         target.disable_html_report(config)
         raise pytest.UsageError(str(error)) from None
+    except KeyboardInterrupt:
+        target.disable_html_report(config)
+        raise
 
     def plan() -> Iterator[PlanSection]:
         from rke2_acceptance.session.commands.dry_run import build_plan_sections
@@ -124,6 +137,20 @@ def start_run(
         accepted=read_drill_acceptances(config),
     )
     return run
+
+
+def _refuse_outdated_copy(run: Run, signals: SignalHandler) -> None:
+    """Raise `UsageError` if the run needs the holder's log, and has an outdated copy of it."""
+    if run.selected and all(gate.is_custom and not gate.drill for gate, _, _ in run.selected):
+        return
+    try:
+        # Nothing is logged yet, so Ctrl-C may end a passphrase prompt or a slow login.
+        with signals.allow_signals():
+            run.log_holder.refuse_outdated_copy()
+    except BaseException:
+        run.disconnect()
+        raise
+    run.live.clear()
 
 
 def _add_declarations(run: Run, current: Declarations, fields: dict[str, Any]) -> dict[str, str]:

@@ -212,6 +212,7 @@ def disconnect_hosts(monkeypatch):
         "run.RunLock.acquire": ignore,
         "run.LogHolder.compare": ignore,
         "run.LogHolder.record": ignore,
+        "startup._refuse_outdated_copy": ignore,
         "run.Run.send_log_anchor": ignore,
         "run_state.build_graph": _get_graph,
         "plugin.build_graph": _get_graph,

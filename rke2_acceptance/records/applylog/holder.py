@@ -4,8 +4,9 @@ After a run of gates, the admin host gets an anchor that also names the cluster'
 operator. Whoever stored the last of them holds the log. These anchors have a file of their own,
 because health runs and rolls may use any number of logs.
 
-Two hash chains cannot be merged, so a run with another log gets a warning, and that log never
-becomes the holder. The run is not refused, because a lost laptop must not stop the work.
+Two hash chains cannot be merged, so an outdated copy of the holder's log is refused, and an
+unrelated log runs no drill. A lost laptop must not stop the work, so emptying the file lets any log
+take over.
 """
 
 from __future__ import annotations
@@ -42,6 +43,14 @@ class Holder(NamedTuple):
     operator: str
 
 
+class Difference(NamedTuple):
+    """How a log differs from the holder's. `is_copy` says that the two have a common past."""
+
+    description: str
+    operator: str
+    is_copy: bool
+
+
 def format_holder(head: LogHead, at: datetime, identity: str, operator: str) -> str:
     """Return the line that makes this operator's log the current one."""
     name = to_single_line(sanitize(operator, _MAX_OPERATOR_LENGTH))
@@ -61,7 +70,7 @@ def parse_holders(text: str, identity: str) -> list[Holder]:
     ]
 
 
-def describe_difference(reader: LogReader, holders: Sequence[Holder]) -> str | None:
+def find_difference(reader: LogReader, holders: Sequence[Holder]) -> Difference | None:
     """Return how the log differs from the last holder's log, or None if it contains that log."""
     if not holders or reader.contains(holders[-1].head):
         return None
@@ -74,7 +83,8 @@ def describe_difference(reader: LogReader, holders: Sequence[Holder]) -> str | N
         state = "this copy is behind it"
     else:
         state = f"this copy has forked from it after line {last_shared_seq}"
-    return f"{latest.operator} has this cluster's apply log (last used {latest.time}), and {state}"
+    owner = f"{latest.operator} has this cluster's apply log (last used {latest.time})"
+    return Difference(f"{owner}, and {state}", latest.operator, is_copy=bool(last_shared_seq))
 
 
 def find_logged_difference(lines: Sequence[LogLine]) -> tuple[str, str] | None:

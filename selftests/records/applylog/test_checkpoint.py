@@ -191,7 +191,7 @@ def test_neither_a_killed_run_nor_another_holder_needs_the_old_lines(folder, mon
     monkeypatch.setattr(LogLine, "decode", decode)
     opened = open_log(folder)
     holders = [holder.Holder(head, "", "Ada") for head in (lines[3].head, LogHead(9, "a" * 64))]
-    assert "forked from it after line 4" in holder.describe_difference(opened, holders)
+    assert "forked from it after line 4" in holder.find_difference(opened, holders).description
     assert render.write_missing_reports(
         folder, opened.read(), AT, current_run=opened.run, after_seq=opened.resumed_at
     )

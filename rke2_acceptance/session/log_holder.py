@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from rke2_acceptance.cluster.queries.findings import Finding, Fix
+from rke2_acceptance.cluster.queries.findings import Finding, Hint
 from rke2_acceptance.common.findings.verdicts import InconclusiveError, Verdict
 from rke2_acceptance.common.workstation.installation import LAB_HOLDER_FILE
 from rke2_acceptance.records.applylog import anchors, holder
@@ -135,7 +135,7 @@ class LogHolder:
 
     def _build_block(self, difference: holder.Difference) -> NotRunError:
         """Return the error that blocks a gate until the log is the holder's."""
-        steps = [Fix(step) for step in self._list_steps(difference, quote="`")]
+        steps = Hint("\n".join(self._list_steps(difference, quote="`")))
         return NotRunError(Verdict.BLOCKED, Finding(difference.description, hint=steps))
 
     def _list_steps(self, difference: holder.Difference, quote: str = "") -> list[str]:

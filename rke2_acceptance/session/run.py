@@ -17,7 +17,7 @@ from rke2_acceptance.records.applylog.declarations import (
     has_other_claim,
 )
 from rke2_acceptance.records.applylog.describe import ATTESTATION_FACT
-from rke2_acceptance.records.applylog.errors import LedgerError
+from rke2_acceptance.records.applylog.errors import EXIT_LOG_UNWRITABLE, LedgerError
 from rke2_acceptance.records.applylog.explanations import EXPLANATIONS
 from rke2_acceptance.records.applylog.liveness import RunLock
 from rke2_acceptance.records.applylog.record import (
@@ -369,6 +369,7 @@ class Run(RunState):
         optional_fields = {"not_due": self.not_due} if self.not_due else {}
         if self.examiner.drill_explanations:
             optional_fields[EXPLANATIONS] = self.examiner.drill_explanations
+        status = EXIT_LOG_UNWRITABLE if self.log_error else status
         self.recorder.write_end(status=status, verdicts=totals, **optional_fields)
         if self.phase is not None or self.identity:
             self.send_log_anchor()

@@ -120,13 +120,15 @@ class RunState:
             self.notes.append(text)
 
     def write_log(self, kind: LineKind, **fields: Any) -> bool:
-        """Append a line to the log, and return whether that succeeded. A failure ends the run."""
-        if self.log_error:
-            return False
+        """Append a line to the log, and return whether every line so far was written.
+
+        A failure ends the run and refuses further faults. Later lines are still tried, because an
+        undo and a verdict fit into the log's reserve.
+        """
         try:
             self.ledger.append(kind, **fields)
         except LedgerError as error:
-            self.log_error = str(error)
+            self.log_error = self.log_error or str(error)
         return self.log_error is None
 
     def log_step(self, description: str, /, **fields: Any) -> bool:

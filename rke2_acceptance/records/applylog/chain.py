@@ -41,9 +41,24 @@ def _read_raw_lines(
             offset += len(raw)
             if show_progress:
                 progress.update(offset)
+            if not raw.endswith(b"\n") and is_last_line(folder, raw):
+                yield raw + b"\n"
+                return
             yield raw
             if len(raw) > MAX_LINE_BYTES:
                 return
+
+
+def is_last_line(folder: Path, tail: bytes) -> bool:
+    """Return whether the bytes after the last newline are the line that the head file names.
+
+    Some editors remove a file's last newline. A killed run leaves no such tail, because the head
+    file is written after the line.
+    """
+    try:
+        return LogLine.decode(tail).head == read_head(folder)
+    except (RecordError, LedgerError):
+        return False
 
 
 def read_log_lines(folder: Path, *, show_progress: bool = True) -> Iterator[LogLine]:

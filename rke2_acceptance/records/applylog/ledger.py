@@ -31,6 +31,7 @@ from rke2_acceptance.records.applylog.chain import (
     MAX_LINE_BYTES,
     ChainVerifier,
     build_broken_log_error,
+    is_last_line,
     read_head,
     read_log_lines,
 )
@@ -63,6 +64,14 @@ _GIT_FILES = {
 }
 # On a full disk, only the current verdict, a recovery and the run's end may use the reserve.
 _RESERVE_KINDS = {LineKind.GATE, LineKind.CHECK, LineKind.STEP, LineKind.LATCH, LineKind.RUN_END}
+_DISK_ADVICE: dict[int | None, str] = {
+    **dict.fromkeys(NO_SPACE_ERRNOS, "Free disk space there"),
+    errno.EIO: "Check that disk, or copy the directory to another one and name it with --reports",
+    errno.EROFS: (
+        "Make that file system writable, or copy the directory to another one and name it "
+        "with --reports"
+    ),
+}
 
 
 class _AppendLock:
@@ -168,6 +177,10 @@ class Ledger(LogReader):
         """Create the directory and the reserve, and clean up after killed runs."""
         permission_notes = self._files.prepare(scan=scan)
         try:
+            with self._files.open_file(LOG_FILE) as handle:
+                if _read_tail(handle)[1]:
+                    # A log that will be refused is evidence, so it is verified before any cut.
+                    self._read_new_lines()
             with self._lock.acquire():
                 names = self._files.list_names() if scan else []
                 # Earlier releases reserved the name of each report with an empty file.
@@ -292,22 +305,16 @@ class Ledger(LogReader):
         return line
 
     def _repair_tail(self, handle: int) -> tuple[LogHead, int]:
-        """Make the log's tail and the head file agree after a kill.
+        """Make the log's tail and the head file agree after a kill. A broken log is not changed.
 
         Return the head of the last complete line and the offset at which that line ends.
         """
         tail, partial_line, end = _read_tail(handle)
         if max(len(tail), len(partial_line)) > MAX_LINE_BYTES:
             raise build_broken_log_error(self.folder, f"its last line: {LINE_TOO_LONG_MESSAGE}")
-        if partial_line:
-            name, digest = (
-                f"apply-log.torn-{_generate_timestamp_id(2)}",
-                hashlib.sha256(partial_line).hexdigest(),
-            )
-            self._files.replace(name, partial_line)
-            os.ftruncate(handle, end)
-            os.fsync(handle)
-            self._partial_lines.append({"file": name, "bytes": len(partial_line), "sha256": digest})
+        if partial_line and is_last_line(self.folder, partial_line):
+            os.pwrite(handle, b"\n", end + len(partial_line))
+            return self._repair_tail(handle)
         try:
             line = LogLine.decode(tail) if tail else None
         except RecordError as error:
@@ -318,6 +325,15 @@ class Ledger(LogReader):
         elif head != last:
             reason = f"it ends with line {last.seq}, but the head file names line {head.seq}"
             raise build_broken_log_error(self.folder, reason)
+        if partial_line:
+            name, digest = (
+                f"apply-log.torn-{_generate_timestamp_id(2)}",
+                hashlib.sha256(partial_line).hexdigest(),
+            )
+            self._files.replace(name, partial_line)
+            os.ftruncate(handle, end)
+            os.fsync(handle)
+            self._partial_lines.append({"file": name, "bytes": len(partial_line), "sha256": digest})
         return last, end
 
     def _build_write_error(
@@ -327,11 +343,9 @@ class Ledger(LogReader):
     ) -> LedgerError:
         """Return the error for a failed write to the apply log, with advice on disk errors."""
         message = f"{self.path} cannot be written: {error.strerror or error}"
-        is_disk_error = error.errno in {*NO_SPACE_ERRNOS, errno.EIO, errno.EROFS}
+        advice = _DISK_ADVICE.get(error.errno)
         return LedgerError(
-            f"{message}; {consequence}. Free disk space there, then run again"
-            if is_disk_error
-            else message
+            f"{message}; {consequence}. {advice}, then run again" if advice else message
         )
 
 

@@ -4,6 +4,7 @@ import os
 import shutil
 import subprocess
 from pathlib import Path
+from unittest.mock import Mock
 
 import pytest
 
@@ -11,6 +12,7 @@ from rke2_acceptance.records.applylog import anchors
 from rke2_acceptance.records.applylog.errors import LedgerError
 from rke2_acceptance.records.applylog.ledger import RESERVE_FILE, Ledger
 from rke2_acceptance.records.applylog.record import LineKind
+from rke2_acceptance.session.run_state import RunState
 
 
 class SimulatedDisk:
@@ -132,3 +134,22 @@ def test_failing_write_is_rolled_back_and_reported(ledger, monkeypatch, code):
     assert ledger.path.read_bytes() == before
     monkeypatch.undo()
     assert ledger.append(LineKind.STEP).seq == 2
+
+
+@pytest.mark.parametrize("code", [errno.EIO, errno.EROFS])
+def test_a_disk_that_is_not_full_is_not_called_full(ledger, monkeypatch, code):
+    monkeypatch.setattr(os, "fsync", Mock(side_effect=OSError(code, os.strerror(code))))
+    with pytest.raises(LedgerError, match="copy the directory") as error:
+        ledger.append(LineKind.RUN_START)
+    assert "Free" not in str(error.value)
+
+
+def test_a_run_logs_its_undo_and_verdict_after_a_refused_sample(tmp_path, monkeypatch):
+    disk = SimulatedDisk(tmp_path, monkeypatch)
+    run = RunState(Mock(), Ledger.open(tmp_path, "lab"), [], "Ada")
+    assert run.write_log(LineKind.RUN_START)
+    disk.fill()
+    assert not run.write_log(LineKind.SAMPLE, gate="C.5")
+    assert not run.log_step("start keepalived", gate="C.5"), "no further fault may start"
+    run.write_log(LineKind.GATE, gate="C.5", verdict="PASS")
+    assert [line.kind for line in run.ledger.lines()][1:] == [LineKind.STEP, LineKind.GATE]

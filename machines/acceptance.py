@@ -36,6 +36,7 @@ from machines import (
     topology,
     upgrade,
 )
+from machines.argocd.stage import verify_argocd
 from machines.build import build_layers
 from machines.commands import format_tail, run_command
 from machines.console import print_line
@@ -110,9 +111,11 @@ class AcceptanceRun:
         if Stage.FIRST_CONTACT in selected:
             verify_first_contact(self.folder / Stage.FIRST_CONTACT, self.counter.step)
             selected -= {Stage.FIRST_CONTACT}
-        if with_kwok := selected.difference(POD_SELECTIONS):
+        if with_kwok := selected.difference(POD_SELECTIONS, {Stage.ARGOCD}):
             self._run_with_kwok(with_kwok)
-        if selected != with_kwok:
+        if Stage.ARGOCD in selected:
+            verify_argocd(self.folder / Stage.ARGOCD, self.counter.step)
+        if not selected.isdisjoint(POD_SELECTIONS):
             run_pod_stages(selected, self.folder, self.counter.step)
             self._verify_no_secret_leaked()
 

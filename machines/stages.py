@@ -32,6 +32,7 @@ class Stage(StrEnum):
         HEALTH: The health command under five faults.
         SSH: `health --ssh` and `init` from an installed wheel.
         UPGRADE: The manual's upgrade playbook, run by Ansible.
+        ARGOCD: Phase G against a real Argo CD, with audit logs that show what G.9 changes.
         RESTORE: On real pods, a restore from one SSH login, with one server off and one wiped.
         RESTORE_TAKEOVER: On real pods, a restore on difficult hosts, which a colleague takes over.
         RESTORE_REPLACE: On real pods, an abandoned restore, and a reboot during a reset.
@@ -72,6 +73,7 @@ class Stage(StrEnum):
     HEALTH = "health"
     SSH = "ssh"
     UPGRADE = "upgrade"
+    ARGOCD = "argocd"
     RESTORE = "restore"
     RESTORE_TAKEOVER = "restore-takeover"
     RESTORE_REPLACE = "restore-replace"

@@ -19,12 +19,13 @@ def run_until_failure(
     actions: Mapping[str, Callable[[_Subject], None]],
     subject: _Subject,
     prefix: str = "",
-) -> None:
-    """Run each action on the subject as a step, and stop after the first one that fails."""
+) -> bool:
+    """Run each action on the subject as a step until one fails, and return whether all passed."""
     for name, action in actions.items():
         passed = False
         with step(prefix + name):
             action(subject)
             passed = True
         if not passed:
-            return
+            return False
+    return True

@@ -27,6 +27,7 @@ ETCD_VERSION: Final = "3.6.14"
 COREDNS_VERSION: Final = "1.13.1"
 CILIUM_VERSION: Final = "1.20.1"
 OPENTOFU_VERSION: Final = "1.11.5"
+ARGOCD_VERSION: Final = "3.4.3"
 
 NODE_LAN: Final = IPv4Network("10.72.0.0/23")
 POD_NETWORK: Final = IPv4Network("10.64.0.0/14")

@@ -90,6 +90,11 @@ class ExpectedCard:
         return problems
 
 
+def list_cards(output: str) -> list[str]:
+    """Return the text of each card that is not a warning."""
+    return _CARD_PATTERN.findall(output)
+
+
 def parse_first_card(output: str) -> Card:
     """Return the first card that is not a warning.
 

@@ -9,6 +9,18 @@ spec:
   execs:
     - local: {}
 ---
+# In the stage `argocd`, the server runs on the machine that has its pod.
+apiVersion: kwok.x-k8s.io/v1alpha1
+kind: ClusterPortForward
+metadata:
+  name: argocd-server
+spec:
+  selector:
+    matchNamespaces: [argocd]
+  forwards:
+    - ports: [8080]
+      target: {address: 127.0.0.1, port: 8080}
+---
 apiVersion: kwok.x-k8s.io/v1alpha1
 kind: Stage
 metadata:
@@ -124,6 +136,21 @@ spec:
       conditions:
       - {type: Ready, status: "True", lastTransitionTime: {{ $now | Quote }}}
       - {type: ContainersReady, status: "True", lastTransitionTime: {{ $now | Quote }}}
+---
+apiVersion: kwok.x-k8s.io/v1alpha1
+kind: Stage
+metadata:
+  name: pod-succeed
+spec:
+  resourceRef: {apiGroup: v1, kind: Pod}
+  selector:
+    matchExpressions:
+      - {key: '.metadata.deletionTimestamp', operator: DoesNotExist}
+      - {key: '.metadata.annotations["machines-lab/succeeds"]', operator: Exists}
+      - {key: '.status.phase', operator: In, values: [Running]}
+  next:
+    statusTemplate: |
+      phase: Succeeded
 ---
 apiVersion: kwok.x-k8s.io/v1alpha1
 kind: Stage

@@ -1,0 +1,1 @@
+"""The stage `argocd`, which runs phase G against a real Argo CD."""

@@ -76,6 +76,9 @@ SUBCOMMANDS: Final = {
         "record phases that were applied before this log",
         "cli.runbook:describe_adopt",
     ),
+    "note": Subcommand(
+        "cli.note:main", "record a decision or a rollback in the apply log", "cli.note:describe"
+    ),
     "upgrade": Subcommand(
         "cli.rolls:upgrade", "gate an upgrade of RKE2 node by node", "cli.rolls:describe_upgrade"
     ),
@@ -156,7 +159,6 @@ def format_overview() -> str:
             "examples:",
             *(f"  {COMMAND_NAME} {example:<30}  # {purpose}" for example, purpose in _EXAMPLES),
             f'  eval "$({COMMAND_NAME} --completion bash)"     # for your ~/.bashrc',
-            "",
             "Without a command, the arguments go to pytest, as in `-m health`.",
         ]
     )

@@ -11,11 +11,13 @@ import random
 import re
 from contextlib import suppress
 from functools import cache
+from unittest import mock
 
 import pytest
 
 from rke2_acceptance.common.findings.verdicts import Verdict
 from rke2_acceptance.procedures.gates import GATES, Phase, get_gate
+from rke2_acceptance.records.applylog.record import LineKind
 from rke2_acceptance.records.applylog.state import checkpoint
 from rke2_acceptance.records.applylog.state.done_progress import (
     CriterionState,
@@ -25,11 +27,12 @@ from rke2_acceptance.records.applylog.state.gate_status import StatusEvaluator, 
 from rke2_acceptance.records.applylog.state.log_state import LogState
 from rke2_acceptance.records.report import console, run_summary
 from rke2_acceptance.records.report.pages.render import RunHistory, render_log_page
+from rke2_acceptance.records.report.pages.templating import get_jinja_environment
 from rke2_acceptance.records.standing import advice
 from rke2_acceptance.records.standing.decision import compute_standing
 from selftests.advice import restores
 from selftests.advice.commands import Command, commands_in
-from selftests.advice.simulation import ALL_WORKERS, Session, World
+from selftests.advice.simulation import ALL_WORKERS, START, Session, World
 
 STEPS = 30
 MAX_ADVISED_COMMANDS = 80
@@ -99,7 +102,32 @@ class StateMachine:
 
     def accept(self):
         for record in advice.list_open_problems(list_gate_statuses(self.log), self.log)[-1:]:
-            self.run(f"'--accept={record.gate}: it is known' --operator=Ada")
+            reason = f"it is known since line {len(self.world.ledger.lines)}."
+            self.run(f"'--accept={record.gate}: {reason}' --operator=Ada")
+
+    def withdraw_acceptance(self, choice):
+        """Withdraw an acceptance, which must give back its failure and change no other verdict."""
+        before = self._get_verdicts()
+        accepted = [key for key, verdict in before.items() if verdict is Verdict.ACCEPTED]
+        for key in (accepted * (choice + 1))[choice : choice + 1]:
+            assert self.run(f"'--accept={key}: not done: a mistake' --operator=Grace"), "refused"
+            after = self._get_verdicts()
+            assert after[key] in {Verdict.FAIL, Verdict.UNKNOWN}, f"{key} is still accepted"
+            assert after == before | {key: after[key]}, "a withdrawal has changed another verdict"
+
+    def accept_failure(self, gate_id):
+        self.check(gate_id, "fails")
+        self.accept()
+
+    def note(self):
+        before = format_views(self.log, self.world.ledger.now)
+        ledger = self.world.ledger
+        ledger.append(LineKind.NOTE, name="Ada", text=f"note of line {len(ledger.lines)}.")
+        assert format_views(self.log, ledger.now)[1] == before[1], "a note has changed a row"
+
+    def _get_verdicts(self):
+        statuses = list_gate_statuses(self.log)
+        return {status.key: status.record and status.record.verdict for status in statuses}
 
     def adopt(self, arguments):
         self.run(arguments)
@@ -291,6 +319,41 @@ class StateMachine:
         elif self.log.historical.records["F6-3"].verdict is Verdict.DEFERRED:
             assert "backup verify" in self.read_status(), "the unmet row is not explained"
 
+    def assert_first_screen_is_current(self):
+        """Assert that all views mark each row alike, and that nothing superseded is signed."""
+        log, ledger = self.log, self.world.ledger
+        screen = render_signed_part(log)
+        on_page = re.findall(
+            r'<b class="mark \w+">(.*?)</b>\s*<span>(.*?)(?: <span|</span>)', screen
+        )
+        rows = [(html.unescape(claim), mark) for mark, claim in on_page]
+        status = "\n".join(console.format_status_lines(log, ledger.now, show_all=True))
+        assert re.findall(r"(?m)^  (\S.*) \[([^][]+)]$", status.partition("Done:\n")[2]) == rows, (
+            "`status` has other rows"
+        )
+        done = re.findall(
+            r"(?m)^(\w+) +35\S+ +(.*) \[(.*)]$", "\n".join(console.format_done_lines(log))
+        )
+        assert [row[1:] for row in done] == [row for row in rows if row[1] != "left out"], (
+            "`log dod` has other rows"
+        )
+        for state, claim, mark in done:
+            assert (state == "met") is mark.startswith(("measured", "stated")), f"{claim} is {mark}"
+
+        statuses = list_gate_statuses(log)
+        reasons = {
+            status.record.acceptance.reason
+            for status in statuses
+            if status.caveat and status.record.acceptance
+        }
+        assert set(re.findall(r"it is known since line \d+\.", screen)) <= reasons, (
+            "an acceptance that has ended is quoted"
+        )
+        if not any(status.caveat == "not done" for status in statuses):
+            assert "no time" not in screen, "what has been done since is quoted as not done"
+        notes = [line.fields["text"] for line in ledger.lines if line.kind is LineKind.NOTE]
+        assert all(text in screen for text in notes[-1:]), "the latest note is missing"
+
     def assert_views_agree(self):
         """Compare the console, `status`, `log dod` and the page, with and without a checkpoint."""
         run = self.run("--gate=C.2")
@@ -337,6 +400,15 @@ def _assert_only_attestation_is_lost(before, log, gate_id, *, was_run):
             assert is_same, f"the withdrawal of {gate_id} has changed {old.key}"
 
 
+def render_signed_part(log):
+    """Return the HTML of the first screen. The rest of the page would take most of the time."""
+    environment = get_jinja_environment()
+    first_screen = environment.get_template("approval.html")
+    with mock.patch.object(environment, "get_template", wraps=environment.get_template) as load:
+        load.side_effect = lambda name, *_: first_screen if name == "log.html" else mock.DEFAULT
+        return render_log_page("lab", log, RunHistory([], {}), at=START, head=log.lines[-1].head)
+
+
 def format_views(log, now):
     """Return the texts of `status` and of `log dod`."""
     status = console.format_status_lines(log, now)
@@ -360,12 +432,14 @@ def _prepare(start):
     return pickle.dumps(world)
 
 
-def replay(start, steps):
+def replay(start, steps, *, compares_views=False):
     """Return the state machine after these steps."""
     machine = StateMachine(pickle.loads(_prepare(start)))
     for name, *arguments in steps:
         getattr(machine, name)(*arguments)
         machine.assert_proof_is_recent()
+        if compares_views:
+            machine.assert_first_screen_is_current()
     return machine
 
 
@@ -399,6 +473,9 @@ def draw_sequence(seed):
         (1, lambda: ("drill", "F6-3", "fails")),
         (1, lambda: ("end_freeze",)),
         (2, lambda: ("accept",)),
+        (2, lambda: ("accept_failure", choose(checks))),
+        (3, lambda: ("withdraw_acceptance", generator.randrange(10))),
+        (1, lambda: ("note",)),
         (1, lambda: ("adopt", choose(ADOPTIONS))),
         (1, lambda: ("add_worker",)),
         (0.3, lambda: ("join_workers_early",)),
@@ -413,7 +490,7 @@ def draw_sequence(seed):
         (0.5, lambda: ("lose_connection", f"-m {choose(gates).phase.marker} --authorize=Grace")),
         (0.3, lambda: (choose(["wipe_and_restore", "wipe_and_rebuild"]),)),
     ]
-    kinds = [(4, lambda: ("follow_advice",)), *generator.sample(kinds, 14)]
+    kinds = [(4, lambda: ("follow_advice",)), *generator.sample(kinds, 16)]
     weights, functions = zip(*kinds, strict=True)
     return start, [draw() for draw in generator.choices(functions, weights, k=STEPS)]
 
@@ -421,7 +498,7 @@ def draw_sequence(seed):
 def find_violation(start, steps, *, compares_views):
     """Return the message of the first assertion that the sequence breaks, or an empty string."""
     try:
-        machine = replay(start, steps)
+        machine = replay(start, steps, compares_views=compares_views)
         if compares_views:
             machine.assert_views_agree()
         machine.assert_advice_leads_to_the_end()

@@ -78,6 +78,7 @@ SEQUENCES = {
         Run(f"plan c --authorize=Ada {WORKING} {SUDO}"),
         Run(f"adopt 'b=Ada: {{text}}' {WORKING}", status=4),
         Run(f"adopt 'b=Ada: see the wiki' {LAB} {SUDO}", "sudo"),
+        Run(f"note 'rolled back: {{text}}' --operator=Ada {LAB}"),
         Run(f"run c {BROKEN}", "config stderr", 1),
         # A webhook gets only headlines. Those of a custom check can have any text.
         Run(f"health H16 {{checks}} {WORKING} {MONITORING}", "check", 1, ("the webhook",)),

@@ -36,6 +36,7 @@ class Criterion:
     gates: tuple[str, ...] = ()  # The gates whose verdicts are the evidence.
     kind: CriterionKind = CriterionKind.GATES
     note: str = ""  # A comment on the criterion.
+    caveat: str = ""  # What its gates leave unproved, which whoever signs must see.
     requires: frozenset[Part] = frozenset()  # Without these, its other gates do not prove it.
     is_met_by_restore: bool = False  # Whether a gated restore of a snapshot proves it too.
 

@@ -24,13 +24,13 @@ if TYPE_CHECKING:
 
 DONE_CRITERIA: tuple[Criterion, ...] = (
     Criterion("35.1", "losing one server does not break the API", ("C.6", "F6-2", "F6-2R")),
-    Criterion("35.1", "etcd has the expected quorum", ("B.5", "C.1", "F6-1", "F6-1R")),
+    Criterion("35.1", "etcd has the expected quorum", ("B.5", "C.1", "F6-1")),
     Criterion(
         "35.1",
         "the nodes are reproducible from infrastructure as code",
         ("0.2", "0.5", "0.9", "E.0"),
-        note="the gates check checkout, inventory and tools; none runs a second play (changed=0) "
-        "or a rollback to pre-rke2-apply",
+        note="the gates check checkout, inventory and tools, and try no rollback to pre-rke2-apply",
+        caveat="no gate runs the playbooks again",
     ),
     Criterion(
         "35.1",
@@ -76,7 +76,8 @@ DONE_CRITERIA: tuple[Criterion, ...] = (
         "35.3",
         "storage: performance",
         ("F2.bound", "F2.e"),
-        note="a PVC binds within a minute, with no driver error; no gate measures throughput",
+        note="a PVC binds within a minute, with no driver error",
+        caveat="no gate measures throughput",
     ),
     Criterion("35.4", "Argo CD reconciles from Git", ("G.5", "G.6", "G.7", "G.8")),
     Criterion("35.4", "drift is detectable", ("G.9",)),

@@ -47,6 +47,8 @@ def format_log_line(line: LogLine, *, has_vip: bool = True) -> str:
         LineKind.SAMPLE: lambda fields: _format_sample(fields, has_vip=has_vip),
         LineKind.AUTHORIZATION: format_authorization,
         LineKind.DEVIATION: _format_deviation,
+        LineKind.NOTE: _format_note,
+        LineKind.WITHDRAWAL: _format_withdrawal,
     }
     if events := list_or_empty(line.fields.get("roll_events")):
         return to_single_line("; ".join(_format_roll_event(dict_or_empty(row)) for row in events))
@@ -201,6 +203,18 @@ def _format_outages(totals: JSON) -> str:
 def _format_deviation(fields: Mapping[str, JSON]) -> str:
     """Format a logged deviation from the runbook as `gate: deviation`."""
     return f"{fields.get('gate')}: {fields.get('deviation')}"
+
+
+def _format_note(fields: Mapping[str, JSON]) -> str:
+    """Format a note as `name, about gate: text`."""
+    subject = f", about {fields['gate']}" if fields.get("gate") else ""
+    return f"{fields.get('name')}{subject}: {fields.get('text')}"
+
+
+def _format_withdrawal(fields: Mapping[str, JSON]) -> str:
+    """Format who has withdrawn an acceptance, and why."""
+    key = f"{fields.get('gate')}[{fields['node']}]" if fields.get("node") else fields.get("gate")
+    return f"{fields.get('name')} withdrew the acceptance of {key}: {fields.get('text')}"
 
 
 def _format_fields(fields: Mapping[str, JSON]) -> str:

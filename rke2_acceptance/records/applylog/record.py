@@ -57,6 +57,8 @@ class LineKind(StrEnum):
     STEP = "step"
     SAMPLE = "sample"
     DEVIATION = "deviation"
+    NOTE = "note"
+    WITHDRAWAL = "withdrawal"  # of an acceptance
     LATCH = "latch"
     RUN_END = "run-end"
 
@@ -136,7 +138,9 @@ class LogLine:
         if not isinstance(run, str) or not run:
             raise RecordError("`run` is missing")
         if not isinstance(kind, str) or kind not in _KINDS:
-            raise RecordError("`kind` is not one this suite knows")
+            raise RecordError(
+                "`kind` is not one this suite knows; a newer release may have written it"
+            )
         if not isinstance(prev, str) or not _DIGEST.fullmatch(prev):
             raise RecordError("`prev` is not a SHA-256")
         if not isinstance(digest, str) or not _DIGEST.fullmatch(digest):
@@ -177,6 +181,25 @@ class Acceptance:
 
 
 @dataclass(frozen=True, slots=True)
+class Statement:
+    """A named person's own words in a line: a note, or why an acceptance is withdrawn."""
+
+    name: str
+    text: str
+    gate: str  # empty for a note about no gate
+    at: datetime
+    seq: int
+
+    @classmethod
+    def from_line(cls, line: LogLine) -> Self:
+        """Create the statement of a `note` or `withdrawal` line, tolerating malformed fields."""
+        name, text, gate = (
+            to_single_line(str(line.fields.get(key) or "")) for key in ("name", "text", "gate")
+        )
+        return cls(name, text, gate, datetime.fromisoformat(line.at), line.seq)
+
+
+@dataclass(frozen=True, slots=True)
 class GateRecord:
     """The result of one gate in one run. A per-node gate has one record for each node."""
 
@@ -199,6 +222,7 @@ class GateRecord:
     found: Mapping[str, JSON] = field(default_factory=dict)  # the structured findings
     roll_id: str | None = None  # the upgrade or maintenance that it belongs to, added by the ledger
     acceptance: Acceptance | None = None  # set exactly if the verdict is ACCEPTED
+    withdrawn_acceptance: Statement | None = None  # added by a later line
 
     @property
     def measured_verdict(self) -> Verdict:
@@ -209,7 +233,20 @@ class GateRecord:
         """Return the record as ACCEPTED, or unchanged if there is no acceptance."""
         if acceptance is None:
             return self
-        return replace(self, verdict=Verdict.ACCEPTED, acceptance=acceptance)
+        return replace(
+            self, verdict=Verdict.ACCEPTED, acceptance=acceptance, withdrawn_acceptance=None
+        )
+
+    def without_acceptance(self, withdrawal: Statement) -> Self:
+        """Return the record with the FAIL or UNKNOWN that was accepted."""
+        return replace(
+            self, verdict=self.measured_verdict, acceptance=None, withdrawn_acceptance=withdrawal
+        )
+
+    @property
+    def verdict_seq(self) -> int:
+        """Return the line since which the record has its verdict."""
+        return self.withdrawn_acceptance.seq if self.withdrawn_acceptance else self.seq or 0
 
     @property
     def is_api_only(self) -> bool:

@@ -41,16 +41,16 @@ from rke2_acceptance.records.report.gate_problems import GateProblem, group_gate
 from rke2_acceptance.records.report.impact import describe_impact
 from rke2_acceptance.records.report.related_warnings import list_gate_warnings
 from rke2_acceptance.records.standing import advice, drill_advice
-from rke2_acceptance.records.standing.attestations import describe_attestations, needs_attestation
+from rke2_acceptance.records.standing.attestations import describe_attestations
 from rke2_acceptance.records.standing.commands import (
     add_target_options,
-    build_rerun_options,
     get_last_target_options,
     is_suite_command,
     make_command_formatter,
 )
 from rke2_acceptance.records.standing.decision import compute_standing
 from rke2_acceptance.records.standing.remaining import find_waiting_phase
+from rke2_acceptance.records.standing.reruns import build_options_to_repeat
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Sequence
@@ -92,6 +92,10 @@ class CardStatus(StrEnum):
     UNAUTHORIZED = "UNAUTHORIZED"
     ACCEPTED = "ACCEPTED"
     """The only gates that did not pass are those whose failures a person has accepted."""
+    WITHDRAWN = "WITHDRAWN"
+    """A person has withdrawn an acceptance."""
+    NOTED = "NOTED"
+    """A person has added a note to the log."""
     WARN = "WARN"
     GREEN = "GREEN"
     """The selected gates passed, but they are only part of their phases."""
@@ -432,16 +436,11 @@ def _format_rerun_advice(
         kind = find_run_kind(ids)
         marker = kind.get_marker(ids[0]) if kind else "health"
         return format_command(*custom_tests or ("-m", marker))
-    graph = log.build_graph()
-    if needs_attestation(records[0]):
-        return format_command(*build_rerun_options(graph, runbook_gates[:1], ids))
     for record in records:
         gate = gates.find_gate(record.gate)
         if gate and drill_advice.needs_escalation(gate, record, log):
             return advice.CALL_LEAD_ADVICE
-    if refusal := next((record for record in records if record.is_refusal), None):
-        return format_command(*drill_advice.build_clearing_options(refusal, graph))
-    return format_command(*build_rerun_options(graph, runbook_gates))
+    return format_command(*build_options_to_repeat(records, runbook_gates, log.build_graph()))
 
 
 def _find_last_pass_times(log: LogState) -> dict[tuple[str | None, ...], str]:

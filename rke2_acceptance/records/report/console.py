@@ -194,6 +194,8 @@ def _format_runbook_progress(
         yield from format_left_out_lines(graph, gate_ids)
     if show_all:
         yield from _format_gate_table(log, standing.statuses, now)
+        yield "Definition of Done:"
+        yield from (f"  {row.claim} [{row.label}]" for row in standing.rows)
     else:
         yield from format_phase_progress(log, standing)
 
@@ -295,19 +297,19 @@ def format_done_lines(log: LogState) -> Iterator[str]:
         if index < _MAX_LEADING_FAILURES or not open_item.records:
             yield from layout.wrap_text("OPEN NOW    ", open_item.text)
     left_out: dict[str, list[str]] = {}
-    for item in progress.items:
+    for item, row in zip(progress.items, standing.rows, strict=True):
         if item.left_out_reason:
             left_out.setdefault(item.left_out_reason, []).append(item.criterion.claim)
             continue
         state = _STATE_LABELS.get(item.state, item.state.value)
-        yield f"{state:<10}  {item.criterion.section:<9}  {item.criterion.claim}"
+        yield f"{state:<10}  {item.criterion.section:<9}  {row.claim} [{row.label}]"
         satisfied = ", ".join(
             _format_unbreakable(proof) for proof in item.evidence if proof.is_satisfied
         )
         note = ": ".join(
             filter(None, (_UNMEETABLE_LABELS.get(item.criterion.kind), item.criterion.note))
         )
-        for text in (*_format_missing_evidence(item.unsatisfied), satisfied, note):
+        for text in (*_format_missing_evidence(item.unsatisfied), satisfied, row.caveat, note):
             yield from _wrap_indented(text, " " * 12)
     for reason, claims in left_out.items():
         yield from layout.wrap_text("left out    ", f"{reason}:")

@@ -34,6 +34,9 @@ def build_open_cards(standing: Standing, log: LogState) -> list[Card]:
         has_times = card.status is CardStatus.FROZEN or card.status.is_about_undo
         for record in () if has_times else card.records[:1]:
             card.rows = {"as of": [_format_record_date(record, log)]} | card.rows
+            if withdrawal := record.withdrawn_acceptance:
+                who = f"{withdrawal.name} on {withdrawal.at:%Y-%m-%d}"
+                card.rows["as of"].append(f"acceptance withdrawn by {who}: {withdrawal.text}")
     return finish_stored_cards(cards)
 
 

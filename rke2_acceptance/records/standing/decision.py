@@ -55,6 +55,7 @@ from rke2_acceptance.records.standing.drill_advice import describe_leftover, nee
 from rke2_acceptance.records.standing.due_gates import list_due_runs
 from rke2_acceptance.records.standing.open_items import OpenItem
 from rke2_acceptance.records.standing.rolls import describe_roll
+from rke2_acceptance.records.standing.rows import Row, describe_row
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
@@ -89,6 +90,11 @@ class Standing:
     is_complete: bool
     measured_at: datetime | None
     restore_note: str
+
+    @property
+    def rows(self) -> list[Row]:
+        """Return each row of the Definition of Done with its mark."""
+        return list(map(describe_row, self.progress.items))
 
     @property
     def dated_label(self) -> str:
@@ -307,10 +313,9 @@ def _advise_on_failed_gates(statuses: Sequence[GateStatus], log: LogState) -> Ad
         return _advise_calling_lead(f"STOP: {record.key} is {record.verdict}", gate, log)
     unattested = [record.gate] if needs_attestation(record) else []
     selected = list(dict.fromkeys([gate, *reruns.find_gates_with_same_cause(record, failing, log)]))
-    selection = build_rerun_options(graph, selected, unattested)
+    selection = reruns.build_options_to_repeat([record], selected, graph)
     if record.is_refusal:
         selected = reruns.list_gates_to_rerun(record, graph)
-        selection = drill_advice.build_clearing_options(record, graph)
     repair = [] if was_interrupted(record) else [f"repair what {record.key} reports"]
     advice = Advice(
         make_command_formatter(log, for_gates=True)(*selection),

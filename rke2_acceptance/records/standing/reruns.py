@@ -9,7 +9,13 @@ from rke2_acceptance.records.applylog.findings import get_record_findings
 from rke2_acceptance.records.applylog.record import ACCEPTED_FIELD, LineKind
 from rke2_acceptance.records.applylog.state.gate_status import StatusEvaluator
 from rke2_acceptance.records.applylog.state.refusals import list_clearing_gates
-from rke2_acceptance.records.standing.drill_advice import needs_escalation, needs_repeat
+from rke2_acceptance.records.standing.attestations import needs_attestation
+from rke2_acceptance.records.standing.commands import build_rerun_options
+from rke2_acceptance.records.standing.drill_advice import (
+    build_clearing_options,
+    needs_escalation,
+    needs_repeat,
+)
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator, Sequence
@@ -19,6 +25,16 @@ if TYPE_CHECKING:
     from rke2_acceptance.records.applylog.record import GateRecord
     from rke2_acceptance.records.applylog.state.gate_status import GateStatus
     from rke2_acceptance.records.applylog.state.log_state import LogState
+
+
+def build_options_to_repeat(
+    records: Sequence[GateRecord], selected: Sequence[Gate], graph: TaskGraph
+) -> list[str]:
+    """Return the options that run these failed gates again, or that clear a drill's refusal."""
+    if refusal := next((record for record in records if record.is_refusal), None):
+        return build_clearing_options(refusal, graph)
+    unattested = [record.gate for record in records if needs_attestation(record)]
+    return build_rerun_options(graph, selected, list(dict.fromkeys(unattested)))
 
 
 def list_gates_to_rerun(record: GateRecord, graph: TaskGraph) -> list[Gate]:

@@ -31,9 +31,19 @@ def split_acceptances(
             )
         name, subject, reason = match.groups()
         require_acceptable(name)
+        require_no_withdrawal(name, reason)
         key = f"{name}={subject}" if subject else name
         accepted[key] = parse_required_text(reason, "--accept")
     return accepted
+
+
+def require_no_withdrawal(name: str, reason: str) -> None:
+    """Raise `UsageError` for the words that withdraw a gate's acceptance, which would give one."""
+    if re.match("not done ?:", reason, re.IGNORECASE):
+        raise pytest.UsageError(
+            f"--accept: `not done` withdraws only the acceptance of a runbook's gate, and {name} "
+            "is none. Leave the option out, or give the reason why you accept it."
+        )
 
 
 def accepts_for_drills(config: pytest.Config) -> bool:

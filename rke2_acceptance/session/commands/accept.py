@@ -1,4 +1,4 @@
-"""`--accept='GATE: REASON'`, which logs a person's decision. It contacts no host."""
+"""`--accept='GATE: REASON'`, which logs a person's decision, or withdraws it with `not done`."""
 
 from __future__ import annotations
 
@@ -29,10 +29,13 @@ from rke2_acceptance.session import startup, target
 from rke2_acceptance.session.arguments import parsing
 from rke2_acceptance.session.fault_identities import is_comparable
 from rke2_acceptance.session.interrupts import SignalHandler
+from rke2_acceptance.session.order import withdrawals
 from rke2_acceptance.session.output.sanitize import sanitize_output_line
 from rke2_acceptance.session.state import CLUSTER, SIGNAL_HANDLER
 
 if TYPE_CHECKING:
+    from collections.abc import Callable
+
     from rke2_acceptance.records.applylog.record import GateRecord
     from rke2_acceptance.session.run import Run
 
@@ -40,13 +43,19 @@ if TYPE_CHECKING:
 def run_accept_command(config: pytest.Config) -> bool:
     """Accept the named gates' latest failures, or raise `UsageError` and accept none of them."""
     failures = _find_failures(config)
+    record_statements(config, lambda run: [_accept(run, *failure) for failure in failures])
+    return True
+
+
+def record_statements(config: pytest.Config, write: Callable[[Run], list[Card]]) -> None:
+    """Log a run that has only the lines that `write` adds, and print the cards that it returns."""
     write_line = config.pluginmanager.getplugin("terminalreporter").write_line
     signals = SignalHandler(write_line)
     config.stash[SIGNAL_HANDLER] = signals
     signals.install()
-    with signals.defer_signals("recording the acceptance, stopping after it"):
+    with signals.defer_signals("writing to the log, stopping after it"):
         run = startup.start_run(config, [], signals)
-        cards = [_accept(run, record, reason) for record, reason in failures]
+        cards = write(run)
         run.close_log(0)
         run.close()
     if run.log_error:
@@ -62,7 +71,6 @@ def run_accept_command(config: pytest.Config) -> bool:
     rows = (row for card in cards for row in layout.format_card(card, None))
     for line in (*notes, *rows):
         write_line(sanitize_output_line(line))
-    return True
 
 
 def _find_failures(config: pytest.Config) -> list[tuple[GateRecord, str]]:
@@ -73,7 +81,11 @@ def _find_failures(config: pytest.Config) -> list[tuple[GateRecord, str]]:
     failures: dict[str, tuple[GateRecord, str]] = {}
     for name, reason in map(_parse_acceptance, config.option.rke2_accept):
         try:
-            records = acceptances.list_records_to_accept(name, log, graph)
+            records = (
+                _find_acceptances(name, reason, log)
+                if withdrawals.is_withdrawal(reason)
+                else acceptances.list_records_to_accept(name, log, graph)
+            )
         except acceptances.AcceptanceRefusedError as refusal:
             raise pytest.UsageError(
                 f"{name} cannot be accepted: {refusal} Nothing was recorded."
@@ -83,6 +95,17 @@ def _find_failures(config: pytest.Config) -> list[tuple[GateRecord, str]]:
                 raise pytest.UsageError(f"--accept names {record.key} twice: give it one reason")
             failures[record.key] = (record, reason)
     return list(failures.values())
+
+
+def _find_acceptances(name: str, text: str, log: LogState) -> list[GateRecord]:
+    """Return the records whose acceptance the text withdraws, or raise `UsageError`."""
+    withdrawals.parse_reason(name, text, "--accept")
+    if records := acceptances.list_accepted_records(name, log):
+        return records
+    raise pytest.UsageError(
+        f"--accept: {name} is not ACCEPTED in this log, so it has no acceptance to withdraw. "
+        "Nothing was recorded."
+    )
 
 
 def _parse_acceptance(value: str) -> tuple[str, str]:
@@ -97,6 +120,9 @@ def _parse_acceptance(value: str) -> tuple[str, str]:
 
 def _accept(run: Run, record: GateRecord, reason: str) -> Card:
     """Log the acceptance of a record, and return the card that shows what was accepted."""
+    if withdrawals.is_withdrawal(reason):
+        return _withdraw(run, record, withdrawals.parse_reason(record.key, reason, "--accept"))
+    run.notes += withdrawals.describe_ambiguous_statements({record.key: reason}, "--accept")
     acceptance = Acceptance(record.measured_verdict, run.operator, reason, datetime.now(UTC))
     fields = {ACCEPTED_FIELD: acceptance.to_json(), ACCEPTED_LINES_FIELD: [record.seq]}
     run.write_log(
@@ -125,3 +151,16 @@ def _accept(run: Run, record: GateRecord, reason: str) -> Card:
     if digest := acceptances.get_plan_digest(record.facts):
         rows["effect"].append(f"This covers only the plan with the SHA-256 {digest}.")
     return Card(CardStatus.ACCEPTED, record.key, headline, rows)
+
+
+def _withdraw(run: Run, record: GateRecord, reason: str) -> Card:
+    """Log the withdrawal of the record's acceptance, and return the card that shows it."""
+    run.write_log(
+        LineKind.WITHDRAWAL, gate=record.gate, node=record.node, name=run.operator, text=reason
+    )
+    rows = {
+        "was": [str(record.acceptance)],
+        "logged": [f"acceptance withdrawn by {run.operator}: {reason}"],
+        "effect": [f"The gate is {record.measured_verdict} again."],
+    }
+    return Card(CardStatus.WITHDRAWN, record.key, summarize_findings([record])[0], rows)

@@ -39,7 +39,7 @@ def load_pytest_options() -> dict[str, bool]:
     return options | dict.fromkeys(_PLUGIN_FLAGS, True)
 
 
-def main(arguments: list[str]) -> int:
+def main(arguments: list[str], *plugins: object) -> int:
     """Run pytest and return its exit status. Reports and cache go to the working directory."""
     suite_options = [
         f"--config-file={SUITE_DIR / 'pyproject.toml'}",
@@ -48,7 +48,7 @@ def main(arguments: list[str]) -> int:
         # With the suite on the path, its `fixtures` would hide the package of that name.
         "--override-ini=pythonpath=",
     ]
-    return pytest.main([*suite_options, *arguments], plugins=[sys.modules[__name__]])
+    return pytest.main([*suite_options, *arguments], plugins=[sys.modules[__name__], *plugins])
 
 
 @pytest.hookimpl(wrapper=True)

@@ -1,4 +1,4 @@
-"""Handles `--attest='GATE=not done: REASON'`, which withdraws the gate's attestation."""
+"""Handles the words `not done: REASON`, which withdraw a gate's attestation or acceptance."""
 
 from __future__ import annotations
 
@@ -28,36 +28,41 @@ _NOT_DONE: Final = re.compile(r"\s*not\s+done\b\s*", re.IGNORECASE)
 
 
 def is_withdrawal(text: str) -> bool:
-    """Return whether the text of `--attest` is `not done`, and not a sentence that starts so."""
+    """Return whether a person's text is `not done`, and not a sentence that starts so."""
     match = _NOT_DONE.match(text)
     return match is not None and not text[match.end() :][:1].isalnum()
 
 
-def parse_reason(gate_id: str, text: str) -> str:
+def parse_reason(gate_id: str, text: str, option: str = "--attest") -> str:
     """Return the reason in the text of a withdrawal, or raise `UsageError` if it has none."""
     start, _, reason = text.partition(":")
     if not (_NOT_DONE.fullmatch(start) and reason.strip()):
         raise pytest.UsageError(
-            f"--attest: the withdrawal of {gate_id} needs a reason: {_format_option(gate_id)}"
+            f"{option}: the withdrawal of {gate_id} needs a reason: "
+            f"{_format_option(gate_id, option)}"
         )
-    reason = parse_required_text(reason, f"--attest={gate_id}")
-    reject_placeholder(reason, f"--attest={gate_id}", {"reason"})
+    reason = parse_required_text(reason, f"{option}={gate_id}")
+    reject_placeholder(reason, f"{option}={gate_id}", {"reason"})
     return reason
 
 
-def describe_ambiguous_statements(texts: Mapping[str, str]) -> Iterator[str]:
-    """Yield a note for each attestation whose author may have meant to withdraw one."""
+def describe_ambiguous_statements(
+    texts: Mapping[str, str], option: str = "--attest"
+) -> Iterator[str]:
+    """Yield a note for each attestation or acceptance that may have been meant to withdraw one."""
+    noun = "attestation" if option == "--attest" else "acceptance"
     for gate_id, text in texts.items():
         if _NOT_DONE.match(text):
             yield (
-                f"your statement about {gate_id} is an attestation, although it starts with "
-                f"`not done`; to withdraw it, use {_format_option(gate_id)}"
+                f"your statement about {gate_id} is an {noun}, although it starts with "
+                f"`not done`; to withdraw it, use {_format_option(gate_id, option)}"
             )
 
 
-def _format_option(gate_id: str) -> str:
-    """Return the option that withdraws the gate's attestation."""
-    return f"--attest='{gate_id}=not done: REASON'"
+def _format_option(gate_id: str, option: str) -> str:
+    """Return the option that withdraws the gate's attestation or acceptance."""
+    separator = "=" if option == "--attest" else ": "
+    return f"{option}='{gate_id}{separator}not done: REASON'"
 
 
 def require_withdrawable(gate: Gate) -> None:

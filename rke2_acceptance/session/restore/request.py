@@ -14,6 +14,7 @@ from rke2_acceptance.common.messages.text import quote_argument, suggest_names
 from rke2_acceptance.operations.restore.context import RestoreRequest
 from rke2_acceptance.operations.restore.risks import RISKS_BY_STEP, RISKS_OF_ONE_NODE
 from rke2_acceptance.procedures.rolls.version import Rke2Version
+from rke2_acceptance.session.arguments.acceptances import require_no_withdrawal
 from rke2_acceptance.session.arguments.parsing import clean_option_text, parse_required_text
 from rke2_acceptance.session.changes.drills import parse_window_seconds
 from rke2_acceptance.session.restore.options import OPTIONS_BY_STEP
@@ -33,6 +34,8 @@ def parse_request(config: pytest.Config, step: str, cluster: Cluster) -> Restore
     accepted, off, destroyed, replaced = (
         _parse_statements(name, given.get(name, [])) for name in _STATEMENTS
     )
+    for name, reason in accepted.items():
+        require_no_withdrawal(name, reason)
     saved_token = cluster.controller.get("node_token")
     lab_token = getattr(config.option, "lab_token_file", None)
     request = RestoreRequest(

@@ -173,7 +173,7 @@ def test_page_says_who_decided_what(done):
     assert "G.2: FAIL, ACCEPTED but not repaired" in text
     assert "Decisions Grace accepted the FAIL of G.2: ticket 7 2026-12-01" in text
     assert "Ada attested 0.3: seen 2026-11-29" in text
-    assert "Lead authorized 2 gates 2026-11-30 C.5 C.6" in text
+    assert "Lead authorized C.5, C.6 2026-11-30" in text
     assert "Lead cleared the latch: repaired" in text
 
 
@@ -197,15 +197,17 @@ def test_a_withdrawal_replaces_the_statement_on_the_page(done):
     assert section.index("The attestation was withdrawn not ours") < section.index("seen Ada")
 
 
-def test_summary_explains_its_gates_and_has_the_warnings_and_deviations(done):
+def test_summary_repeats_no_claim_and_has_the_warnings_and_deviations(done):
     facts = {"authorization": {"name": "Lead"}, "remarks": ["the clock is off"]}
     add_record(done, build_record("C.5", title="the VIP moves", facts=facts, deviation="it polls"))
-    done.add(LineKind.DEVIATION, gate="G", deviation="phase G runs before W")
+    done.add(LineKind.DEVIATION, gate="C.5", deviation="it was killed")
     text = render_first_screen(done.log)
-    assert "Lead authorized C.5 \N{EN DASH} the VIP moves" in text
+    assert "Lead authorized C.5 2026-11-30" in text
+    assert "the VIP moves" not in text
     assert "Warnings C.5: the clock is off" in text
-    assert "Deviations G: phase G runs before W For 1 gate," in text
-    assert "no evidence and are not counted: DSR shown by packet capture, rollback proved" in text
+    assert "Deviations C.5: it was killed Approval" in text
+    assert "Deviations For 1 gate," in text
+    assert "tested by no gate rollback proved" in text
 
 
 def test_page_has_the_latest_versions_of_this_cluster(done):

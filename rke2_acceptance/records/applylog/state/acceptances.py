@@ -1,4 +1,4 @@
-"""Decides from the log whether a person may accept a gate's failure."""
+"""Decides from the log whether a person may accept a gate's failure, or withdraw an acceptance."""
 
 from __future__ import annotations
 
@@ -54,6 +54,13 @@ def list_records_to_accept(name: str, log: LogState, graph: TaskGraph) -> list[G
         for reason in _check_record(gate, record, log):
             raise AcceptanceRefusedError(reason)
     return failures
+
+
+def list_accepted_records(name: str, log: LogState) -> list[GateRecord]:
+    """Return the accepted results of a gate or of one node, also behind a lost connection."""
+    valid = log.historical
+    records = (valid.get_displaced(record) or record for record in valid.records.values())
+    return [record for record in records if record.acceptance and name in {record.gate, record.key}]
 
 
 def find_restore_step(graph: TaskGraph) -> Step | None:

@@ -14,7 +14,7 @@ from rke2_acceptance.common.findings.verdicts import Verdict
 from rke2_acceptance.procedures.model import procedure
 from rke2_acceptance.procedures.model.gate import Step
 from rke2_acceptance.procedures.model.procedure import TaskGraph
-from rke2_acceptance.records.applylog.describe import NOT_STATED, Attestation
+from rke2_acceptance.records.applylog.describe import ATTESTATION_FACT, NOT_STATED, Attestation
 from rke2_acceptance.records.applylog.escaping import to_single_line
 from rke2_acceptance.records.applylog.record import GateRecord
 from rke2_acceptance.records.applylog.state.gate_status import (
@@ -48,6 +48,29 @@ class GateEvidence:
     is_satisfied: bool = False  # It passed on this cluster, and nothing has invalidated that.
     note: str | None = None  # why it does not count, or a caveat
     later_proof: str | None = None  # the measurement that counts in place of its record
+    has_caveat: bool = False  # Its record is valid and unblocks later gates, but proves too little.
+
+    @property
+    def is_accepted(self) -> bool:
+        """Return whether a person's acceptance of its failure is in force."""
+        return self.has_caveat and self.record is not None and self.record.acceptance is not None
+
+    @property
+    def is_not_done(self) -> bool:
+        """Return whether it was adopted as `not done`, and nothing has made up for that."""
+        is_deferred = self.record is not None and self.record.verdict is Verdict.DEFERRED
+        return self.has_caveat and is_deferred and not self.is_satisfied
+
+    @property
+    def attester(self) -> str | None:
+        """Return on whose statement its verdict rests, wholly or in part, or None."""
+        record = self.record
+        if record is None or self.later_proof:
+            return None
+        if record.verdict is not Verdict.ATTESTED and ATTESTATION_FACT not in record.facts:
+            return None
+        attestation = Attestation.from_facts(record.facts)
+        return (attestation and attestation.name) or "an unnamed person"
 
     @property
     def gate(self) -> str:
@@ -155,6 +178,7 @@ def compute_done_progress(log: LogView) -> DoneProgress:
             status.counts_as_done,
             status.note,
             status.later_proof,
+            has_caveat=bool(status.caveat),
         )
         by_gate.setdefault(status.gate.id, []).append(proof)
     # Removing a part from the inventory must not complete the Definition of Done.

@@ -134,7 +134,7 @@ class StatusEvaluator:
             and record.gate in graph.positions
             and _is_on_current_host(record, graph)
         ]
-        failing.sort(key=lambda record: (graph.positions[record.gate], record.seq))
+        failing.sort(key=lambda record: (graph.positions[record.gate], record.verdict_seq))
         return list({(record.gate, record.verdict): record for record in failing}.values())
 
     @property
@@ -372,7 +372,7 @@ class StatusEvaluator:
         """
         prerequisites = self._graph.get_transitive_prerequisites(gate.id)
         for failing in self._unsatisfied_records:
-            if (failing.seq or 0) < (record.seq or 0) or failing.gate not in prerequisites:
+            if failing.verdict_seq < (record.seq or 0) or failing.gate not in prerequisites:
                 continue
             other = self._graph.get_gate(failing.gate)
             if self._rules.is_only_for_its_run(other) or not self.can_block(other):

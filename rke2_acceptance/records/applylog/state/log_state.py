@@ -39,6 +39,7 @@ from rke2_acceptance.records.applylog.record import (
     LineKind,
     LogHead,
     LogLine,
+    Statement,
     list_or_empty,
 )
 from rke2_acceptance.records.applylog.restore import OPEN_RESTORE
@@ -69,6 +70,7 @@ if TYPE_CHECKING:
     from rke2_acceptance.records.applylog.canonical_json import JSON
 
 MAX_RECENT_LINES = 4_000  # ten times as many as the whole runbook writes
+_DECISION_KINDS = frozenset({LineKind.LATCH, LineKind.NOTE, LineKind.WITHDRAWAL})
 _RunLines = tuple[list[LogLine], list[LogLine]]  # a run's start and end, and its other lines
 
 
@@ -77,7 +79,7 @@ class LogExcerpt:
     """The newest lines of a log and the older ones that still matter, without their evidence.
 
     `ValidRecords` keeps the evidence of the current verdicts. The older lines that are kept are the
-    first line, every latch and acceptance, each gate's last line for each verdict, the last
+    first line, every latch, acceptance and note, each gate's last line for each verdict, the last
     restore, and the steps of runs that were killed, had a failed step or cleaned up after another
     run. Of the scheduled runs in which nothing changed, only the latest is kept.
     """
@@ -141,7 +143,7 @@ class LogExcerpt:
         )
         gate = gates.find_gate(str(get_field("gate"))) if line.kind is LineKind.GATE else None
         needs_full_history = gate is not None and gate.keeps_history
-        is_decision = line.kind is LineKind.LATCH or ACCEPTED_LINES_FIELD in line.fields
+        is_decision = line.kind in _DECISION_KINDS or ACCEPTED_LINES_FIELD in line.fields
         if line.seq == 1 or is_decision or needs_full_history:
             self._retained[line.seq] = ends, [line]
         elif line.kind in {LineKind.GATE, LineKind.CHECK, LineKind.DEVIATION}:
@@ -294,6 +296,8 @@ class LogState:
             self.health.drills += 1
         elif line.kind is LineKind.DEVIATION and ACCEPTED_FIELD in line.fields:
             self._apply_acceptance(line)
+        elif line.kind is LineKind.WITHDRAWAL:
+            self._withdraw_acceptance(line)
         elif line.kind is LineKind.RUN_START:
             self._begin_run(line)
 
@@ -318,6 +322,21 @@ class LogState:
                     verdict = record.measured_verdict
                     acceptance = Acceptance.from_json(line.fields[ACCEPTED_FIELD], verdict)
                     records[key] = record.with_acceptance(acceptance)
+
+    def _withdraw_acceptance(self, line: LogLine) -> None:
+        """Give the gate that the line names its FAIL or UNKNOWN back, wherever it is accepted."""
+        withdrawal = Statement.from_line(line)
+        node = line.fields.get("node")
+        key = f"{withdrawal.gate}[{node}]" if node else withdrawal.gate
+        places = [self.latest_records]
+        for valid in (self.current, self.historical):
+            if key in valid.displaced and valid.displaced[key].acceptance:
+                # A lost connection hides no failure.
+                valid.records[key] = valid.displaced.pop(key)
+            places += (valid.records, valid.invalidated)
+        for records in places:
+            if key in records and records[key].acceptance:
+                records[key] = records[key].without_acceptance(withdrawal)
 
     def _begin_run(self, line: LogLine) -> None:
         """Update what is known about the cluster from a run's first line."""

@@ -3,11 +3,12 @@
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from datetime import datetime
-from typing import TYPE_CHECKING, Final
+from itertools import accumulate
+from typing import Final
 
 from rke2_acceptance.cluster.queries.context import WARNINGS
 from rke2_acceptance.common.findings.verdicts import Verdict
-from rke2_acceptance.common.messages.text import format_count, format_first_names
+from rke2_acceptance.common.messages.text import format_first_names
 from rke2_acceptance.procedures.gates import get_rules
 from rke2_acceptance.procedures.model.procedure import TaskGraph
 from rke2_acceptance.records.applylog.canonical_json import parse_timestamp
@@ -16,20 +17,24 @@ from rke2_acceptance.records.applylog.describe import (
     Attestation,
     omit_unstated_details,
 )
-from rke2_acceptance.records.applylog.holder import ADVICE_FIELD
-from rke2_acceptance.records.applylog.record import ACCEPTED_FIELD, GateRecord, LineKind, parse_utc
+from rke2_acceptance.records.applylog.record import (
+    GateRecord,
+    LineKind,
+    Statement,
+    parse_utc,
+)
 from rke2_acceptance.records.applylog.restore import NORMAL_START_OF
 from rke2_acceptance.records.applylog.state.log_state import LogState
 from rke2_acceptance.records.report.cards import Card
 from rke2_acceptance.records.report.findings import as_list
 from rke2_acceptance.records.report.pages.sections import RunHistory
 from rke2_acceptance.records.standing.decision import Standing
-
-if TYPE_CHECKING:
-    from rke2_acceptance.procedures.model.gate import Step
+from rke2_acceptance.records.standing.deviations import Deviation
 
 _MAX_NAMED_GATES: Final = 6
-_MAX_CLAIMS_PER_PHASE: Final = 5
+_FREE_LINES: Final = 8
+"""What a screen of 1280 by 900 pixels has left for deviations and notes."""
+_LINE_LENGTH: Final = 130
 _LATCH_ACTIONS: Final = {"cleared": "cleared the latch", "lock released": "released the drill lock"}
 
 
@@ -49,20 +54,10 @@ class Decision:
         days = {f"{time:%Y-%m-%d}" for time in (min(self.times), max(self.times))}
         return " to ".join(sorted(days))
 
-    def list_subjects(self, graph: TaskGraph) -> list[tuple[str, str]]:
-        """Return each gate's key and claim. A phase's title stands for many gates of that phase."""
-        by_phase: dict[Step | None, list[GateRecord]] = {}
-        for record in self.records:
-            gate = graph.procedure.gates.get(record.gate)
-            by_phase.setdefault(gate.phase if gate else None, []).append(record)
-        subjects = []
-        for phase, records in by_phase.items():
-            if phase and len(records) > _MAX_CLAIMS_PER_PHASE:
-                name = f"{format_count(len(records), 'gate')} of phase {phase.value}"
-                subjects.append((name, graph.procedure.step_titles[phase]))
-            else:
-                subjects += ((record.key, record.title or "") for record in records)
-        return subjects
+    @property
+    def gate_keys(self) -> dict[str, str]:
+        """Return the id of each of its gates, with the key of one of that gate's records."""
+        return {record.gate: record.key for record in self.records}
 
 
 def describe_missing_evidence(
@@ -72,17 +67,42 @@ def describe_missing_evidence(
     done = standing.progress
     shown_keys = {record.key for card in cards for record in card.records}
     by_reason: dict[str, list[str]] = {}
-    accepted = [proof for proof in done.unsatisfied if proof.record and proof.record.acceptance]
+    accepted = [proof for proof in done.unsatisfied if proof.is_accepted]
     for proof in (*accepted, *done.unsatisfied):
         if proof.key in shown_keys or proof.gate in graph.optional_gate_ids:
             continue
-        if proof.record and proof.record.acceptance:
+        if proof.record and proof.is_accepted:
             reason = f"{proof.record.measured_verdict}, ACCEPTED but not repaired"
         else:
             reason = proof.note or ("did not pass" if proof.has_failed else "not run yet")
         by_reason.setdefault(reason, []).append(proof.gate)
     for reason, gate_ids in by_reason.items():
         yield f"{format_first_names(list(dict.fromkeys(gate_ids)), _MAX_NAMED_GATES)}: {reason}."
+
+
+def fit_on_first_screen(
+    deviations: Sequence[Deviation], notes: Sequence[Statement]
+) -> tuple[Sequence[Deviation], Sequence[Statement]]:
+    """Return the first deviations and notes, as many as leave the signature line on the screen."""
+    deviation_lines = [_count_lines(*entry.subjects[:8], entry.text) for entry in deviations]
+    note_lines = [_count_lines(note.name, note.gate, note.text, "YYYY-MM-DD") for note in notes]
+    for_notes = min(sum(note_lines), max(_FREE_LINES - sum(deviation_lines), _FREE_LINES // 2))
+    return (
+        deviations[: _count_fitting(deviation_lines, _FREE_LINES - for_notes)],
+        notes[: _count_fitting(note_lines, for_notes)],
+    )
+
+
+def _count_lines(*texts: str) -> int:
+    """Return how many lines of the screen the texts take together."""
+    return len(", ".join(texts)) // _LINE_LENGTH + 1
+
+
+def _count_fitting(heights: Sequence[int], limit: int) -> int:
+    """Return how many entries fit. Unless all do, one line is needed to count the others."""
+    if sum(heights) <= limit:
+        return len(heights)
+    return sum(total < limit for total in accumulate(heights))
 
 
 def group_warnings(
@@ -121,25 +141,11 @@ def _is_settled(
     return any((passes[gate_id].seq or 0) > (first.seq or 0) for gate_id in passed_ids)
 
 
-def group_run_deviations(log: LogState) -> dict[str, list[str]]:
-    """Return each deviation that a run has logged, newest first, with its gates or phases.
-
-    Acceptances and warnings about another copy of the log have their own place in the summary.
-    """
-    subjects: dict[str, dict[str, None]] = {}
-    for line in reversed(log.lines):
-        if line.kind is LineKind.DEVIATION and not line.fields.keys() & {
-            ACCEPTED_FIELD,
-            ADVICE_FIELD,
-        }:
-            text = str(line.fields.get("deviation"))
-            subjects.setdefault(text, {})[str(line.fields.get("gate") or "")] = None
-    return {text: list(names) for text, names in subjects.items()}
-
-
 def list_decisions(log: LogState, past: RunHistory) -> list[Decision]:
     """Return the decisions behind the current verdicts, acceptances first, and the recoveries."""
-    records = sorted(log.historical.records.values(), key=lambda record: not record.acceptance)
+    valid = log.historical
+    current = (valid.get_displaced(record) or record for record in valid.records.values())
+    records = sorted(current, key=lambda record: not record.acceptance)
     merged: dict[tuple[str, str, str], Decision] = {}
     for record in records:
         for decision in _list_gate_decisions(record, past):
@@ -152,11 +158,14 @@ def list_decisions(log: LogState, past: RunHistory) -> list[Decision]:
 
 
 def _list_gate_decisions(record: GateRecord, past: RunHistory) -> Iterator[Decision]:
-    """Yield who has accepted, attested or authorized the record, or withdrawn an attestation."""
+    """Yield who has accepted, attested or authorized the record, or withdrawn a statement."""
     records = [record]
     if acceptance := record.acceptance:
         action = f"accepted the {acceptance.verdict} of"
         yield Decision(acceptance.name, action, [acceptance.at], records, acceptance.reason)
+    if withdrawn := record.withdrawn_acceptance:
+        action = "withdrew the acceptance of"
+        yield Decision(withdrawn.name, action, [withdrawn.at], records, withdrawn.text)
     if withdrawal := Attestation.from_withdrawal(record):
         times = [parse_utc(withdrawal.at) or record.started]
         action = "withdrew the attestation of"

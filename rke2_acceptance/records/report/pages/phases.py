@@ -6,6 +6,7 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
 from rke2_acceptance.common.findings.verdicts import Verdict
+from rke2_acceptance.common.messages.text import format_count
 from rke2_acceptance.procedures import gates
 from rke2_acceptance.records.applylog.describe import ATTESTATION_FACT, Attestation
 from rke2_acceptance.records.applylog.state.done_progress import compute_done_progress
@@ -80,6 +81,12 @@ class PhaseEntry:
         facts = (record.facts for record in self.records if ATTESTATION_FACT in record.facts)
         attestations = filter(None, map(Attestation.from_facts, facts))
         return unique_nonempty(attestation.name for attestation in attestations)
+
+    def format_done_count(self) -> str:
+        """Return a text such as `2 of 6 gates done`. A gate is done once it is on every node."""
+        gate_ids = {status.gate.id for status in self.statuses}
+        open_ids = {status.gate.id for status in self.statuses if not status.counts_as_done}
+        return f"{len(gate_ids - open_ids)} of {format_count(len(gate_ids), 'gate')} done"
 
     def _find_first_satisfied(self, record: GateRecord) -> GateRecord:
         """Return the gate's first record that let the runbook go on with this cluster."""

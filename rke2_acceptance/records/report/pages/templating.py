@@ -48,6 +48,7 @@ from rke2_acceptance.records.report.roll_timeline import RollTimeline
 from rke2_acceptance.records.report.stored_repairs import hide_stored_steps
 from rke2_acceptance.records.standing.commands import is_suite_command
 from rke2_acceptance.records.standing.decision import compute_standing, format_row_counts
+from rke2_acceptance.records.standing.deviations import list_current_deviations, list_notes
 from rke2_acceptance.records.standing.rolls import format_progress, format_roll_title
 
 if TYPE_CHECKING:
@@ -281,6 +282,9 @@ def render_log_page(
     row_keys = {*log.latest_records, *log.checks, *(() if log.has_only_rolls else listed_keys)}
     for logged_roll in list(log.rolls.by_id.values())[-1:]:
         row_keys.update(record.key for record in logged_roll.records.values())
+    deviations = list_current_deviations(standing, log)
+    notes = list_notes(log)
+    shown_deviations, shown_notes = approval.fit_on_first_screen(deviations, notes)
     template = get_jinja_environment().get_template("log.html")
     return template.render(
         _build_common_variables(log, graph, records, cards, MAX_EVIDENCE_LENGTH),
@@ -303,7 +307,10 @@ def render_log_page(
         warnings=approval.group_warnings(
             list(map(hide_stored_steps, records)), past.records_by_key
         ),
-        run_deviations=approval.group_run_deviations(log),
+        current_deviations=deviations,
+        notes=notes,
+        shown_deviations=shown_deviations,
+        shown_notes=shown_notes,
         decisions=approval.list_decisions(log, past),
         step=step,
         impact=describe_impact([step or ""]),

@@ -34,7 +34,7 @@ def main() -> None:
         drill = _run_suite(reports, "--gate=C.5", "--authorize=lead")
         _save_screenshot(tab, drill, "drill", last=".after-table .card")
         log_page = _rehearse(Path(work_dir) / "rehearsal")
-        _save_screenshot(tab, log_page, "apply-log", last="#gates + .gates")
+        _save_screenshot(tab, log_page, "apply-log", last="#approval")
 
 
 def _rehearse(reports: Path) -> Path:

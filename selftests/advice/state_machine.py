@@ -125,6 +125,9 @@ class StateMachine:
         ledger.append(LineKind.NOTE, name="Ada", text=f"note of line {len(ledger.lines)}.")
         assert format_views(self.log, ledger.now)[1] == before[1], "a note has changed a row"
 
+    def get_status(self, key):
+        return next(status for status in list_gate_statuses(self.log) if status.key == key)
+
     def _get_verdicts(self):
         statuses = list_gate_statuses(self.log)
         return {status.key: status.record and status.record.verdict for status in statuses}

@@ -25,7 +25,7 @@ from rke2_acceptance.records.applylog.describe import (
     get_phase_name,
 )
 from rke2_acceptance.records.applylog.escaping import to_single_line
-from rke2_acceptance.records.applylog.record import LineKind
+from rke2_acceptance.records.applylog.record import ACCEPTED_LINES_FIELD, LineKind
 from rke2_acceptance.records.applylog.state import history
 from rke2_acceptance.records.applylog.state.done_progress import (
     CriterionState,
@@ -369,11 +369,16 @@ def format_run_lines(
 ) -> Iterator[str]:
     """Yield a run's header and a row for each of its log lines.
 
-    With `gate`, only that gate is shown, together with its evidence.
+    With `gate`, only that gate is shown, with its evidence and what people have said about it.
     """
-    if gate is not None and not any(
-        gate in {candidate.gate, candidate.key} for candidate in run.records
-    ):
+    statements = {
+        line.seq
+        for line in run.lines
+        if line.kind in {LineKind.NOTE, LineKind.WITHDRAWAL} or ACCEPTED_LINES_FIELD in line.fields
+        if gate and line.fields.get("gate") == gate.partition("[")[0]
+    }
+    has_records = any(gate in {candidate.gate, candidate.key} for candidate in run.records)
+    if gate is not None and not (has_records or statements):
         return
     start = run.start
     yield f"run {to_single_line(run.id)}"
@@ -390,7 +395,7 @@ def format_run_lines(
     for line in run.lines:
         if record := parse_gate_record(line) or history.parse_check_record(line):
             yield from _format_gate_lines(record, line, gate)
-        elif gate is None and line.kind is not LineKind.RUN_START:
+        elif line.seq in statements or (gate is None and line.kind is not LineKind.RUN_START):
             text = format_log_line(line, has_vip=has_vip)
             yield f"  {_format_line_time(line)}  {line.kind.value:<12}  {text}"
     if not run.end:

@@ -73,11 +73,8 @@ def test_rows_that_no_gate_covers_are_never_met(story):
 
 
 def test_a_row_is_met_by_all_its_gates_and_shown_with_them(story):
-    assert (
-        get_unmet_rows(story.decide("B.5").decide("C.1").decide("F6-1"))[QUORUM]
-        is CriterionState.UNMET
-    )
-    assert QUORUM not in get_unmet_rows(story.decide("F6-1R"))
+    assert get_unmet_rows(story.decide("B.5").decide("C.1"))[QUORUM] is CriterionState.UNMET
+    assert QUORUM not in get_unmet_rows(story.decide("F6-1"))
     for part in ("met", "B.5 PASS 2026-11-30 03:04Z", *UNMEETABLE_ROWS.values(), "NOT complete: "):
         assert part in format_done(story)
     assert "            not run: W-1, W-2" in format_done(story)

@@ -20,7 +20,7 @@ from rke2_acceptance.cluster.queries.requests import (
 )
 from rke2_acceptance.components.nodes.listeners import ETCD_CLIENT_PORT, Listeners
 from rke2_acceptance.components.nodes.server_ports import ServerPorts
-from rke2_acceptance.components.vip.fault_state import KeepalivedState
+from rke2_acceptance.components.vip.keepalived import Keepalived
 from selftests.components.texts import (
     ABSENT,
     ADDRESSES,
@@ -235,7 +235,7 @@ def _set_host_replies(world, node, applied):
     node_addresses = [f"{ADDRESSES[node]}/23"] + (["10.72.0.20/23"] if node == applied[0] else [])
     world.say(node, ADDRS, Reply(addresses(*node_addresses)))
     world.say(node, CURL, Reply("\n000", rc=77))
-    (journal,) = KeepalivedState.is_in_fault.first_requests(world.cluster, world.cluster.node(node))
+    (journal,) = Keepalived.is_in_fault.first_requests(world.cluster, world.cluster.node(node))
     world.say(node, journal.command, Reply(""))
     world.say(node, SHOW_SERVER, Reply(unit("rke2-server.service", **NO_UNIT)))
     world.say(node, SHOW_KEEPALIVED, Reply(unit("keepalived.service", **NO_UNIT)))

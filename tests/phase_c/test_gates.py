@@ -32,7 +32,8 @@ from rke2_acceptance.components.pods.placement import (
     list_placement_warnings,
     require_servers_registered,
 )
-from rke2_acceptance.components.vip.fault_state import KeepalivedState, describe_fault_state
+from rke2_acceptance.components.vip.fault_state import describe_fault_state
+from rke2_acceptance.components.vip.keepalived import Keepalived
 from rke2_acceptance.operations.health.rolls import explain_etcd_versions
 
 from ..helpers import (
@@ -113,8 +114,9 @@ def _assert_keepalived_and_vip_are_stable(
     # A unit in a crash loop is active most of the time.
     assert_no_crash_loop(units.keepalived, node, wait)
     assert_vip_stays(vip, wait, record)
-    # This is read last, because keepalived starts in FAULT until its check script has succeeded.
-    if vip.observer_for(KeepalivedState).is_in_fault.refresh(node):
+    keepalived = vip.observer_for(Keepalived)
+    # keepalived starts in FAULT until its check script has succeeded, so a fault is read again.
+    if keepalived.is_in_fault(node) and keepalived.is_in_fault.refresh(node):
         record_warnings(record, [describe_fault_state(node)])
     record("observed", [describe_unit(units.keepalived(node), node), describe_vip(vip.status())])
 

@@ -1,4 +1,4 @@
-"""Queries of each server's keepalived configuration, check script and script result."""
+"""Queries of each server's keepalived configuration, check script, script result and state."""
 
 from __future__ import annotations
 
@@ -27,17 +27,20 @@ from rke2_acceptance.components.nodes.api import (
     build_local_readyz_command,
     read_local_readyz,
 )
+from rke2_acceptance.components.nodes.journal import read_journal
 from rke2_acceptance.components.nodes.rke2 import AppliedServers, Rke2
 from rke2_acceptance.components.nodes.settings import require_setting
+from rke2_acceptance.components.vip import fault_state
 from rke2_acceptance.components.vip.keepalived_config import (
     KeepalivedConfig,
     list_include_patterns,
     parse_config_statements,
     parse_keepalived_config,
 )
+from rke2_acceptance.drills.units import KEEPALIVED_UNIT
 
 if TYPE_CHECKING:
-    from rke2_acceptance.cluster.inventory.cluster import Cluster
+    from rke2_acceptance.cluster.inventory.cluster import Cluster, Node
 
 _DEFAULT_USER = "keepalived_script"
 _GLOB_CHARACTERS = set("*?[{")
@@ -116,12 +119,28 @@ class Keepalived(Observer):
         )
 
     @query
-    def vip_instances(self, node: str) -> Query[list[str]]:
-        """Return the names of a server's VRRP instances that have the API's VIP."""
-        result = yield files.build_cat_request(self.cluster, node, KEEPALIVED_CONF)
-        config = yield from self._load_config(node, result)
-        instances = config.list_vip_instances(self.cluster.network.vip) if config else []
-        return [instance.name for instance in instances]
+    def is_in_fault(self, node: Node) -> Query[bool]:
+        """Return whether the VIP's instance is in FAULT. An unreadable journal says no."""
+        request = self.command_on(node.name, fault_state.JOURNAL_COMMAND)
+        result = yield request
+        entries = value_or_unknown(
+            lambda: read_journal({request: result}, request, KEEPALIVED_UNIT)
+        )
+        lines = [] if isinstance(entries, Unknown) else fault_state.list_lines_since_start(entries)
+        if not fault_state.may_show_fault(lines):
+            return False
+        # Another instance, such as one for the ingress, does not decide who has the API's VIP.
+        result = yield files.build_cat_request(self.cluster, node.name, KEEPALIVED_CONF)
+        config = yield or_unknown(self._load_config(node.name, result))
+        vip = self.cluster.network.vip
+        if not isinstance(config, KeepalivedConfig) or not config.list_vip_instances(vip):
+            return fault_state.shows_fault(lines)
+        return any(
+            fault_state.shows_fault(
+                lines, instance.name, fault_state.list_harmless_scripts(config, instance)
+            )
+            for instance in config.list_vip_instances(vip)
+        )
 
     def _query_node_config(self, node: str) -> Query[KeepalivedNodeConfig]:
         """Read one server's keepalived setup, and run its check script if that is safe."""

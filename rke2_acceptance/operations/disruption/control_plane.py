@@ -5,7 +5,6 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from rke2_acceptance.cluster.queries.findings import (
-    Diagnose,
     Finding,
     Findings,
     Hint,
@@ -30,7 +29,11 @@ from rke2_acceptance.components.etcd.members import EtcdMembers
 from rke2_acceptance.components.etcd.status import MemberState, check_member, check_single_leader
 from rke2_acceptance.components.nodes.api import Api
 from rke2_acceptance.components.nodes.units import check_unit_running
-from rke2_acceptance.components.vip.fault_state import KeepalivedState, describe_fault_state
+from rke2_acceptance.components.vip.fault_state import (
+    describe_fault_state,
+    describe_missing_standby,
+)
+from rke2_acceptance.components.vip.keepalived import Keepalived
 from rke2_acceptance.operations.disruption.model import Disruption, Question
 
 if TYPE_CHECKING:
@@ -153,11 +156,11 @@ def check_api_server_ready(ctx: Context, node: Node) -> Query[Findings]:
 
 
 def check_other_vip_holder(ctx: Context, disruption: Disruption) -> Query[Findings]:
-    """Return a finding unless keepalived runs on another server, and has not logged FAULT."""
+    """Return a finding unless keepalived runs on another server, and is not in FAULT."""
     others = [node for node in ctx.cluster.api_servers if node != disruption.node]
     units, faults = yield (
         [or_unknown(ctx.query(Units).keepalived.subquery(node)) for node in others],
-        [ctx.query(KeepalivedState).is_in_fault.subquery(node) for node in others],
+        [ctx.query(Keepalived).is_in_fault.subquery(node) for node in others],
     )
     problems: list[str] = []
     unknown: list[str] = []
@@ -172,10 +175,5 @@ def check_other_vip_holder(ctx: Context, disruption: Disruption) -> Query[Findin
             observed = f"On {node.name}, {unit.name} is {unit.active} ({unit.sub})."
             disruption.record_observed(observed, Question.VIP)
             return ()
-    finding = Finding(
-        f"no other server can take over the VIP from {disruption.node.name}",
-        where=disruption.node.name,
-        details=problems,
-        hint=Diagnose("\n".join(format_unit_hint(node.name, "keepalived") for node in others)),
-    )
+    finding = describe_missing_standby(disruption.node, others, problems)
     return combine_findings(() if unknown else [finding], unknown)

@@ -135,7 +135,7 @@ def test_only_another_api_server_can_take_over(monkeypatch, check, name, cluster
     monkeypatch.setattr(control_plane, "check_api_server_ready", lambda _, node: node.name)
     keepalived = SimpleNamespace(subquery=lambda node: node.name)
     monkeypatch.setattr(control_plane.Units, "keepalived", keepalived)
-    monkeypatch.setattr(control_plane.KeepalivedState, "is_in_fault", keepalived)
+    monkeypatch.setattr(control_plane.Keepalived, "is_in_fault", keepalived)
     is_vip = check is next_node.check_other_vip_holder
     queries = next(check(build_context(name, cluster=cluster)))
     assert queries == ((expected, expected) if is_vip else expected)

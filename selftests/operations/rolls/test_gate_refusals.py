@@ -171,7 +171,7 @@ def test_another_server_must_be_known_to_run_keepalived():
     assert decide(check(), ([stopped, running], no_faults)) == ""
     assert "no other server can take over" in decide(check(), ([stopped, stopped], no_faults))
     assert decide(check(), ([running, running], [True, False])) == ""
-    assert "FAULT STATE" in decide(check(), ([stopped, running], [False, True]))
+    assert "FAULT state" in decide(check(), ([stopped, running], [False, True]))
     with pytest.raises(InconclusiveError):
         decide(check(), ([stopped, NO_ANSWER], no_faults))
 

@@ -66,7 +66,12 @@ GATES: tuple[Gate, ...] = (
         title="keepalived is active on each server, and exactly one of them holds the VIP",
         section=_SECTION,
         stop=_STOP_C,
-        queries=("units.keepalived", "vip.status", "vip.worker_addresses"),
+        queries=(
+            "units.keepalived",
+            "vip.status",
+            "vip.worker_addresses",
+            "keepalived.is_in_fault",
+        ),
         reads="on {node}: whether keepalived is active, until it is, and its journal",
         scope=GateScope.CONTROL_PLANE,
         requires=frozenset({Part.KEEPALIVED}),

@@ -16,8 +16,7 @@ from rke2_acceptance.cluster.queries.findings import (
     get_hint_label,
     split_into_findings,
 )
-from rke2_acceptance.cluster.queries.requests import CommandResult, ExecResult, HttpResponse
-from rke2_acceptance.cluster.queries.results import withhold_user_fields
+from rke2_acceptance.cluster.queries.free_text import withhold_free_text
 from rke2_acceptance.common.findings.causes import HAZARDS
 from rke2_acceptance.common.findings.repairs import Effect
 from rke2_acceptance.common.findings.verdicts import Verdict
@@ -213,20 +212,7 @@ def keep_first_and_last_results(results: Sequence[Result]) -> list[Result]:
     kept_ids = {
         id(result) for attempts in by_request.values() for result in (attempts[0], attempts[-1])
     }
-    return [_withhold_from_result(result) for result in results if id(result) in kept_ids]
-
-
-def _withhold_from_result(result: Result) -> Result:
-    """Return the result with user-supplied fields hidden in its body or output."""
-    if isinstance(result, HttpResponse):
-        return replace(result, body=withhold_user_fields(result.body))
-    if isinstance(result, CommandResult | ExecResult):
-        return replace(
-            result,
-            stdout=withhold_user_fields(result.stdout),
-            stderr=withhold_user_fields(result.stderr),
-        )
-    return result
+    return [withhold_free_text(result) for result in results if id(result) in kept_ids]
 
 
 @dataclass

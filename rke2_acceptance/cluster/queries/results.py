@@ -51,6 +51,10 @@ _WITHHELD_KEY_PATTERN: Final = re.compile(
     rf'"(?:{"|".join(_WITHHELD_KEYS)}|terminated)"\s*:'
     rf'|"reason"\s*:\s*"(?:{"|".join(REASONS_WITH_OUTPUT)})"'.encode()
 )
+_MESSAGE_KEYS: Final = ("message", "note")
+_WITHHELD_OR_MESSAGE_PATTERN: Final = re.compile(
+    _WITHHELD_KEY_PATTERN.pattern + rf'|"(?:{"|".join(_MESSAGE_KEYS)})"\s*:\s*"(?!")'.encode()
+)
 _CHECKED_ANNOTATIONS: Final = frozenset(
     {
         "kubernetes.io/config.mirror",
@@ -81,18 +85,29 @@ _NOISE_PATTERN = re.compile(
 )
 
 
-def withhold_user_fields(body: bytes) -> bytes:
+def withhold_user_fields(body: bytes, *, with_messages: bool = False) -> bytes:
     """Return a response body with the values of free-form fields replaced by a marker.
 
     A body that is not complete JSON is truncated at the first such field.
     """
-    if not (first_match := _WITHHELD_KEY_PATTERN.search(body)):
+    pattern = _WITHHELD_OR_MESSAGE_PATTERN if with_messages else _WITHHELD_KEY_PATTERN
+    if not (first_match := pattern.search(body)):
         return body
     try:
-        redacted = json.loads(body, object_hook=_withhold_in_object)
+        withhold = _withhold_with_messages if with_messages else _withhold_in_object
+        redacted = json.loads(body, object_hook=withhold)
         return json.dumps(redacted, indent=1 if b"\n" in body[:9] else None).encode()
     except (ValueError, RecursionError):
         return body[: first_match.end()] + f" {WITHHELD_MARKER}, nor is the rest".encode()
+
+
+def _withhold_with_messages(item: dict[str, Any]) -> dict[str, Any]:
+    """Replace an object's messages too, in place. The API's refusal keeps what a card quotes."""
+    is_refusal = item.get("kind") == "Status"
+    for key in _MESSAGE_KEYS:
+        if (message := item.get(key)) and isinstance(message, str):
+            item[key] = excerpt(message).strip("`") if is_refusal else WITHHELD_MARKER
+    return _withhold_in_object(item)
 
 
 def _withhold_in_object(item: dict[str, Any]) -> dict[str, Any]:

@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING, Final
 
 from rke2_acceptance.cluster.inventory.limits import format_timeout
 from rke2_acceptance.cluster.queries.finding_codes import FindingCode
+from rke2_acceptance.cluster.queries.free_text import note_free_text
 from rke2_acceptance.cluster.queries.preamble import BUNDLED_COMMAND_SUFFIX, EXIT_STATUS_MARKER
 from rke2_acceptance.cluster.queries.requests import (
     KUBERNETES,
@@ -363,6 +364,7 @@ class RemoteClient:
         key = (result.request, result.at)
         if key in self._evidence:
             return
+        note_free_text(result)
         if isinstance(result, CommandResult):
             result = withhold_secret_output(result)
         elif isinstance(result, HttpResponse):

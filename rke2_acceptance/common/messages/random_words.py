@@ -5,7 +5,7 @@ that explain a failure are kept: those of nodes, pods, volumes, images and etcd'
 """
 
 import re
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from typing import Final
 
 REDACTED_MARKER: Final = "[redacted]"
@@ -33,7 +33,10 @@ _IDENTIFIER: Final = re.compile(
     r"|[A-Za-z][a-z]++(?:[AEIOU][a-z]++|[A-Z](?=[a-z]{0,3}[aeiouy])[a-z]++)++"
 )
 
+_BARE_ID: Final = re.compile(r"[0-9a-f]{32}")
+
 _known_words: set[str] = set()
+_noted_words: set[str] = set()
 
 
 def declare_names(names: Iterable[str]) -> None:
@@ -51,6 +54,29 @@ def list_random_words(text: str) -> Iterator[str]:
     """Yield each word that `hide_random_words` would hide."""
     yield from (run[0] for run in _JOINED_WORD.finditer(text) if _is_random_run(run))
     yield from (word[0] for word in _WORD.finditer(text) if _is_random_word(word))
+
+
+def note_random_words(text: str) -> None:
+    """Remember the words of a log line or a message that look generated."""
+    _noted_words.update(list_random_words(text))
+
+
+def hide_noted_words(text: str) -> str:
+    """Return the text without the noted words. Others, such as fingerprints, are evidence."""
+    # A field that is only the id of a machine or of a unit's start is read back from the log.
+    if not _noted_words or _BARE_ID.fullmatch(text):
+        return text
+
+    def hide(match: re.Match[str], is_random: Callable[[re.Match[str]], bool]) -> str:
+        if match[0] in _noted_words and is_random(match):
+            return REDACTED_MARKER
+        # The letter of an escape, such as `\n`, is not a part of the word.
+        if match[0][1:] in _noted_words and match.string.endswith("\\", 0, match.start()):
+            return match[0][0] + REDACTED_MARKER
+        return match[0]
+
+    text = _JOINED_WORD.sub(lambda run: hide(run, _is_random_run), text)
+    return _WORD.sub(lambda word: hide(word, _is_random_word), text)
 
 
 def _is_random_run(run: re.Match[str]) -> bool:

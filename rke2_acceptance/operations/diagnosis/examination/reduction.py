@@ -18,6 +18,7 @@ from rke2_acceptance.cluster.queries.known_causes import (
 )
 from rke2_acceptance.cluster.queries.log_lines import LogLevel, LogLine, parse_log_line
 from rke2_acceptance.cluster.queries.secrets import without_traceback
+from rke2_acceptance.common.messages.random_words import hide_random_words
 from rke2_acceptance.common.messages.text import elide_around_error, elide_middle, sanitize
 from rke2_acceptance.records.applylog.redaction.redact import redact
 
@@ -518,6 +519,6 @@ def format_quote(text: str) -> str:
     """Return a line as it may be shown and stored. Its end is kept, where Go puts the cause."""
     # A secret may be recognizable only with its escapes, or only without them.
     redacted = redact(_ESCAPED_QUOTE.sub('"', redact(text)))
-    compact = _IDENTIFIER.sub("…", " ".join(redacted.split()))
+    compact = hide_random_words(_IDENTIFIER.sub("…", " ".join(redacted.split())))
     printable = sanitize(elide_around_error(compact, MAX_QUOTE_LENGTH), 10 * MAX_QUOTE_LENGTH)
     return elide_middle(printable, MAX_QUOTE_LENGTH)

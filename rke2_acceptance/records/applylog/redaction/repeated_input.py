@@ -8,8 +8,7 @@ import re
 from typing import Final
 
 from rke2_acceptance.common.messages.plain_values import is_plain_text
-from rke2_acceptance.common.messages.random_words import hide_random_words
-from rke2_acceptance.records.applylog.redaction.rules import Rule, build_prefix_rule
+from rke2_acceptance.records.applylog.redaction.rules import build_prefix_rule
 
 _QUOTE: Final = r"(?P<q>\\{0,15}\")"
 _UP_TO_QUOTE: Final = r"[^\n]+?(?=(?<!\\)(?P=q)|\n|\Z)"
@@ -115,6 +114,14 @@ _HELM_RULES: Final = (
         r"[^\n]+?(?=\}: |\n|\Z)",
         "invalid value: ",
     ),
+    # Newer releases repeat it as JSON, with the names of Go's fields.
+    build_prefix_rule(
+        rf"({_QUOTE}(?:Command|Args|Env)(?P=q):\[)(?!\[redacted\]|\])[^\n]+?"
+        r"(?=\],(?P=q)(?:Args|WorkingDir|Resources)(?P=q):|\n|\Z)",
+        "command",
+        "args",
+        "env",
+    ),
     build_prefix_rule(
         r"(valueUnstructured\{Value:)[^\n]+?(?=\}|\n|\Z)",
         "valueunstructured",
@@ -150,15 +157,6 @@ _HELM_RULES: Final = (
         r"((?:range can't iterate over|can't give argument to non-function) )[^\n]++",
         "can't ",
         is_harmless=_is_plain_value,
-    ),
-    # A chart's templates and the API server can put a value anywhere into the other errors.
-    Rule(
-        re.compile(
-            r"(?:(?:INSTALLATION|UPGRADE) FAILED: |Error: (?:failed to parse /|template: "
-            r"|execution error at |parse error at |YAML parse error on |values don't meet ))[^\n]++"
-        ),
-        lambda error: hide_random_words(error[0]),
-        (" failed: ", "error: "),
     ),
 )
 

@@ -1,6 +1,8 @@
 """The drift drill on the lab, whose heal does the harm that the drill must prevent (G.9)."""
 
 import json
+import re
+import shlex
 from contextlib import contextmanager, nullcontext
 from dataclasses import replace
 
@@ -147,6 +149,25 @@ def test_a_refusal_after_the_refresh_keeps_an_earlier_pass_and_advises_the_drill
     assert sent == ["take the lock", "refresh the Application", "release the lock"]
     (verdict,) = (line for line in lines if line["kind"] == "gate")
     assert verdict["facts"][REFUSED_FACT] is True
+
+
+def test_a_heal_that_pruned_fails_until_the_printed_command_accepts_it(tmp_path):
+    row = {"kind": "ConfigMap", "namespace": "platform", "name": "settings", "status": "Synced"}
+    leftover = row | {"kind": "Secret", "name": "old", "requiresPruning": True}
+    root = {"kind": "Application", "namespace": "argocd", "name": "root"}
+    root["merge"] = {"status": {"resources": [row, leftover]}}
+    trigger = {"when": "PATCH /api/v1/namespaces/platform/configmaps/settings", "objects": [root]}
+    scenario = {"name": "a Secret leaves Git during the drill", "faults": ["gitops-manages"]}
+    path = tmp_path / "scenario.yaml"
+    path.write_text(json.dumps(scenario | {"phase": "g", "triggers": [trigger]}))
+    prepare(tmp_path)
+    options = ("--lab", f"--reports={tmp_path}")
+    failed = suite(*options, *DRILL, f"--scenario={path}")
+    assert failed.status == 1
+    assert "it pruned `Secret platform/old`" in failed.text
+    (command,) = re.findall(r"pytest (--accept=.*)", failed.screen)
+    command = command.replace("REASON", "the push was ours").replace("=NAME", "=Ana")
+    assert suite(*shlex.split(command)).status == 0
 
 
 @pytest.mark.parametrize("can_render", [True, False])

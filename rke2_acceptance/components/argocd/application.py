@@ -222,16 +222,18 @@ def check_root_application(
     """
     if application is None:
         return (_describe_missing_application(cluster),)
-    arguments = ("app", "get", application.name)
-    refresh = format_argocd_hint(cluster, *arguments, "--refresh")
-    # After a failed comparison, the refresh is part of the repair.
-    hint = format_argocd_hint(cluster, *arguments) if application.has_comparison_error else refresh
-    problems = _check_synced_and_healthy(application, refresh)
+    hint = format_argocd_hint(cluster, "app", "get", application.name)
+    problems = _check_synced_and_healthy(application, _format_refresh(application, cluster))
     findings = (
         *_check_spec_matches_inventory(application, cluster),
         *(Finding(finding, diagnose=[hint]) for finding in problems),
     )
     return findings or combine_findings((), _check_status_is_recent(application, cluster, clock))
+
+
+def _format_refresh(application: Application, cluster: Cluster) -> str:
+    """Return the command that compares the Application with Git. It deploys any new commit."""
+    return format_argocd_hint(cluster, "app", "get", application.name, "--refresh")
 
 
 def _describe_missing_application(cluster: Cluster) -> Finding:
@@ -299,7 +301,7 @@ def _check_synced_and_healthy(application: Application, refresh: str = "") -> It
         state = excerpt(sync.status) if sync.status else "not compared yet"
         last_sync = application.operation
         resources = application.status.resources
-        differing = [str(item) for item in resources if item.sync == "OutOfSync"]
+        differing = [item.identity for item in resources if item.sync == "OutOfSync"]
         has_reason = errors or (last_sync and last_sync.failed)
         subjects = [] if has_reason else [get_controller_subject(application)]
         finding = Finding(
@@ -323,7 +325,7 @@ def _check_synced_and_healthy(application: Application, refresh: str = "") -> It
             hint=get_repair("H27.unhealthy") if health == "Degraded" else NO_HINT,
         )
         faults = (
-            f"{item} is {item.health.status}: {mask_counters(item.health.message)}"
+            f"{item.identity} is {item.health.status}: {mask_counters(item.health.message)}"
             for item in application.status.resources
             if item.health.status not in {"", "Healthy"}
         )
@@ -339,11 +341,11 @@ def _check_status_is_recent(
     """
     hint, limits = controller_logs_command(cluster), cluster.limits
     if not _COMMIT_SHA.fullmatch(revision := application.status.sync.revision):
-        refresh = format_argocd_hint(cluster, "app", "get", application.name, "--refresh")
+        refresh = _format_refresh(application, cluster)
         yield Finding(
             f"{application} is Synced, but its revision is not a commit",
             details=[f"its status.sync.revision is {excerpt(revision) if revision else 'empty'}"],
-            hint=Diagnose(refresh),
+            hint=Fix(f"refresh it, which also deploys any new commit:\n{refresh}"),
         )
     if application.read_interval is None or isinstance(clock, Unknown):
         reason = (
@@ -370,7 +372,8 @@ def _check_status_is_recent(
                 expected=f"expected at most {limits.argocd_self_heal:g} s",
                 identity=[f"the status of {application} is stale"],
                 details=details,
-                hint=hint,
+                diagnose=[hint],
+                fix=[get_repair("H27.stale")],
                 may_be_effect=True,
                 subjects=[get_controller_subject(application)],
             )
@@ -525,7 +528,7 @@ def describe_sync(sync: Operation) -> list[str]:
 def _list_sync_faults(sync: Operation) -> list[str]:
     """Return the identities of the sync's message and of every object that it failed to apply."""
     failures = [
-        f"{item}: {mask_counters(item.message)}"
+        f"{item.identity}: {mask_counters(item.message)}"
         for item in sync.result.resources
         if item.has_failed
     ]

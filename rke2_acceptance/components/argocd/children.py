@@ -104,8 +104,7 @@ def _fetch_child(argocd: ArgoCd, resource: ManagedResource) -> Child:
         return _build_unread_child(resource, "does not exist")
     # Argo CD does not store the health of each object in the Application, so kubectl lacks it.
     name = format_application_name(argocd.cluster, resource.namespace, resource.name)
-    refresh = ("--refresh",) if application.has_comparison_error else ()
-    diagnose = format_argocd_hint(argocd.cluster, "app", "get", name, *refresh)
+    diagnose = format_argocd_hint(argocd.cluster, "app", "get", name)
     return Child(resource, application, diagnose=diagnose)
 
 

@@ -79,7 +79,8 @@ _PLAINTEXT_ADVICE: Final = "if the server has `server.insecure`, add --plaintext
 _PERMISSION_DENIED: Final = KnownError(
     r"^rpc error: code = permissiondenied",
     "the account that is logged in may not read the Application",
-    "Log in to argocd with an account that has the permission `applications, get`.",
+    "Log in to argocd with an account that has the permissions `applications, get` and "
+    "`projects, get`.",
 )
 _CREDENTIAL_FREE_URL: Final = re.compile(
     r"https?://[\w.-]+(:\d+)?(/[\w.~%/-]*)?"
@@ -238,7 +239,8 @@ class ArgoCdCli(Observer):
             raise InconclusiveError(
                 self._describe_server_failure(replace(output, stderr=match[0].encode()))
             )
-        command = output.request.command.removesuffix(" </dev/null")
+        # A refresh can deploy a commit, and a diagnosis only reads.
+        command = output.request.command.removesuffix(" </dev/null").replace(" --refresh ", " ")
         finding = Finding(
             f"`argocd app` exited with status {output.rc}",
             where=self.cluster.admin_host,

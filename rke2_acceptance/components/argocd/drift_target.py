@@ -227,12 +227,15 @@ class TargetSearch:
         steps = self._list_steps()
         if self._syncing:
             steps[0] = f"wait until {self._syncing} has finished its sync, or {steps[0]}"
-        reasons = list(dict.fromkeys([*self._risks, *self.skipped]))
+        risks = dict.fromkeys(self._risks)
+        reasons = list(risks | dict.fromkeys(self.skipped))
         details = reasons[:_MAX_REASONS]
         if omitted := len(reasons) - len(details):
             details.append(f"and {format_omitted(omitted)}")
         message = f"no ConfigMap of {self._root} or its children can be edited"
-        return identify(Finding(message, details=details, fix=map(Fix, steps)), self.skipped)
+        # Why an Application is not plain is no fault, so an acceptance does not depend on that.
+        faults = [reason for reason in self.skipped if reason not in risks]
+        return identify(Finding(message, details=details, fix=map(Fix, steps)), faults)
 
     def _list_steps(self) -> list[str]:
         """Return the steps after which a plain Application manages a ConfigMap."""
@@ -247,7 +250,7 @@ class TargetSearch:
             f"the namespace {get_argocd_namespace(cluster)}, or every sync of {root} will fail"
         )
         add_child = (
-            f"add a child Application to Git under {path} that has automated.selfHeal and "
+            f"then add a child Application to Git under {path} that has automated.selfHeal and "
             f"manages only one ConfigMap, {content}. That commit starts a full sync of {root}, "
             "so treat it as a deployment"
         )

@@ -1,6 +1,7 @@
 """Says what an error of Argo CD means and how to repair it, for G.5 to G.7 and for H27."""
 
 import re
+import zlib
 from collections.abc import Iterable
 from typing import Final, NamedTuple
 
@@ -21,11 +22,6 @@ class KnownError(NamedTuple):
     meaning: str
     repair: str
     component: str = ""
-
-    @property
-    def fault(self) -> str:
-        """Return the name under which a failed connection to the repository shows this error."""
-        return Cause.REPOSITORY_FAILS.on(self.meaning)
 
 
 CREDENTIAL_REFUSED: Final = KnownError(
@@ -139,10 +135,20 @@ def find_known_error(message: str, known_errors: Iterable[KnownError]) -> KnownE
     return next((error for error in known_errors if re.search(error.pattern, text)), None)
 
 
+def name_repository_fault(message: str) -> str:
+    """Return a name that the repository's connection and a comparison share for the same error."""
+    if known := find_known_error(message, COMPARISON_ERRORS):
+        return Cause.REPOSITORY_FAILS.on(known.meaning)
+    # Each layer adds a prefix, and each attempt has its own ports and ids.
+    innermost = re.split(r": |desc = ", normalize_line(message).strip(": "))[-1]
+    words = [word for word in innermost.split() if not re.search(r"\d", word)]
+    # The name is stored, so it must not repeat the message.
+    return Cause.REPOSITORY_FAILS.on(f"{zlib.crc32(ascii(words).encode()):08x}")
+
+
 def link_to_repository(finding: Finding, message: str) -> Finding:
     """Let the finding share the card of the repository, if that fails with the same error."""
-    error = find_known_error(message, COMPARISON_ERRORS)
-    return finding.copy_with(symptom_of=(error.fault,), may_be_effect=True) if error else finding
+    return finding.copy_with(symptom_of=(name_repository_fault(message),), may_be_effect=True)
 
 
 def add_known_error(finding: Finding, error: KnownError | None) -> Finding:

@@ -46,6 +46,7 @@ from rke2_acceptance.components.argocd.errors import (
     CREDENTIAL_REFUSED,
     add_known_error,
     find_known_error,
+    name_repository_fault,
 )
 from rke2_acceptance.components.nodes.readiness import compute_elapsed_bounds
 
@@ -207,9 +208,8 @@ def _describe_failure(error: str, cluster: Cluster) -> Finding:
         subjects=[Subject(Kind.COMPONENT, "argocd-repo-server")],
     )
     finding = identify(finding, [mask_counters(error)])
+    finding = finding.copy_with(shows=name_repository_fault(error))
     known = find_known_error(error, COMPARISON_ERRORS)
-    if known:
-        finding = finding.copy_with(shows=known.fault)
     if known is CREDENTIAL_REFUSED:
         repair = f"{_RECREATE_SECRET_HINT}, with a valid token"
         return add_known_error(finding, CREDENTIAL_REFUSED._replace(repair=repair))

@@ -77,7 +77,7 @@ def test_the_advice_for_a_child_is_the_command_that_shows_its_unhealthy_object()
     (degraded,) = list_warnings(web=application(DEGRADED))
     (not_compared,) = list_warnings(web=application(ERROR))
     assert "argocd app get web --port-forward" in degraded.hint
-    assert "argocd app get web --refresh" in not_compared.hint
+    assert "argocd app get web --port-forward" in not_compared.hint
 
 
 def application_set(*names, **status):

@@ -2,11 +2,13 @@
 
 import pytest
 
+from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.components.argocd.application import (
     check_last_sync_succeeded,
     check_root_application,
 )
-from selftests.components.argocd.test_application import CLOCK, CLUSTER, LAST_SYNC, application
+from rke2_acceptance.components.argocd.errors import name_repository_fault
+from selftests.components.argocd.test_application import CLOCK, CLUSTER, LAST_SYNC, application, at
 
 
 @pytest.mark.parametrize(
@@ -73,3 +75,53 @@ def test_a_degraded_application_quotes_the_unhealthy_resource():
     }
     (finding,) = check_root_application(application(changes), CLUSTER, CLOCK)
     assert "exceeded its progress deadline" in finding
+
+
+@pytest.mark.parametrize(
+    ("in_comparison", "in_connection", "is_shared"),
+    [
+        ("ssh: knownhosts: key is unknown", "ssh: knownhosts: key is unknown", True),
+        ("request 4f2a was dropped", "request 77b0 was dropped", True),
+        ("plugin sidecar failed", "ssh: knownhosts: key is unknown", False),
+        ("app path does not exist", "ssh: knownhosts: key is unknown", False),
+    ],
+)
+def test_any_error_of_a_comparison_is_linked_to_the_same_one_of_the_repository(
+    in_comparison, in_connection, is_shared
+):
+    message = f"Failed to load target state: rpc error: code = Unknown desc = {in_comparison}"
+    changes = {
+        "status.sync": {"status": "Unknown"},
+        "status.conditions": [{"type": "ComparisonError", "message": message}],
+    }
+    fault = name_repository_fault(f"error testing repository connectivity: {in_connection}")
+    findings = check_root_application(application(changes), CLUSTER, CLOCK)
+    assert [fault in finding.symptom_of for finding in findings] == [is_shared] * 2
+    assert in_connection.split()[-1] not in fault
+
+
+def test_a_stale_status_gets_the_repair_of_the_controller():
+    stale = application({"status.reconciledAt": at(-3600)})
+    with pytest.raises(InconclusiveError, match="Bring back Argo CD's application controller"):
+        check_root_application(stale, CLUSTER, CLOCK)
+
+
+@pytest.mark.parametrize(
+    "changes",
+    [
+        {"status.sync.status": "OutOfSync"},
+        {"status.health.status": "Degraded"},
+        {"status.conditions": [{"type": "ComparisonError", "message": "made up"}]},
+    ],
+)
+def test_a_refresh_is_never_a_diagnosis(changes):
+    (finding,) = check_root_application(application(changes), CLUSTER, CLOCK)
+    assert "--refresh" not in " ".join(finding.diagnose)
+
+
+def test_an_object_without_a_namespace_has_a_slash_only_in_its_stored_identity():
+    row = {"kind": "ClusterRole", "name": "reader", "status": "OutOfSync"}
+    root = application({"status.sync.status": "OutOfSync", "status.resources": [row]})
+    (finding,) = check_root_application(root, CLUSTER, CLOCK)
+    assert str(root.status.resources[0]) == "ClusterRole reader"
+    assert finding.identity[-1].endswith(": ClusterRole /reader")

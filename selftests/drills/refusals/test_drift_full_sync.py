@@ -344,13 +344,15 @@ def test_the_next_application_is_tried_if_the_first_has_a_hook(hosts):
     ("comment", "advice"),
     [
         ("logged out", "argocd login --username admin"),
-        ("an Application that does not exist", "the permission `applications, get`"),
+        ("an Application that does not exist", "`applications, get` and `projects, get`"),
         ("a branch that does not exist", "lacks the Application's path or revision"),
     ],
 )
 def test_nothing_is_edited_if_a_command_fails(hosts, command, comment, advice):
     hosts.intercept(command, captured_reply(comment))
-    assert advice in refuse(hosts)
+    reason = refuse(hosts)
+    assert advice in reason
+    assert "--refresh" not in reason
 
 
 def test_a_refresh_that_does_not_finish_points_to_the_controller(hosts):

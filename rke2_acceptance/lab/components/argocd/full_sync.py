@@ -120,9 +120,8 @@ def _apply(world: World, row: KubeObject, policy: KubeObject) -> KubeObject:
             world.objects.put(live | manifest | {"metadata": live["metadata"]})
         return _build_result(row, f"{name} replaced")
     # The lab sees drift only in ConfigMaps, so any other difference is an ignored one.
-    keeps_differences = "RespectIgnoreDifferences=true" in options and row["kind"] != "ConfigMap"
     applied = apply_merge_patch(live, manifest)
-    if keeps_differences or applied == live:
+    if applied == live:
         return _build_result(row, f"{name} unchanged")
     world.objects.put(applied)
     return _build_result(row, f"{name} configured")

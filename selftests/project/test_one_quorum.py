@@ -61,7 +61,7 @@ def test_no_other_module_computes_a_majority():
         "operations.disruption.control_plane",
         "operations.roll_checks.skips",
         "components.etcd.spare_quorum",
-        "operations.diagnosis.repair_filter",
+        "operations.diagnosis.survey",
         "operations.restore.overwrite",
     ],
 )

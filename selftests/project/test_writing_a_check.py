@@ -12,7 +12,7 @@ import pytest
 
 from rke2_acceptance.api import Effect, Fix
 from rke2_acceptance.common.findings.repairs import Precondition
-from rke2_acceptance.operations.diagnosis.repair_filter import Situation, filter_repair
+from rke2_acceptance.operations.diagnosis.step_rules import Situation, filter_repair
 from selftests.project.tree import ROOT
 from selftests.session.suite import environment, suite
 

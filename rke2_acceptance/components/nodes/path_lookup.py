@@ -101,6 +101,15 @@ class LookupClient:
 
     refresh = send
 
+    def prefetch(self, requests: Sequence[Request]) -> None:
+        """Send the requests that are not cached, if that is allowed."""
+        if self._may_send:
+            self._client.prefetch(requests)
+
+    def get_cached(self, request: Request) -> Result | None:
+        """Return the cached result of the request."""
+        return self._client.get_cached(request)
+
 
 class PathLookupClient:
     """A `BatchClient` that puts each node's own paths into a command before passing it on."""

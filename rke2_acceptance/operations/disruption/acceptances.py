@@ -9,8 +9,8 @@ from typing import TYPE_CHECKING, Final
 from rke2_acceptance.cluster.queries.findings import (
     Finding,
     FindingsMessage,
-    add_alternative,
 )
+from rke2_acceptance.cluster.queries.notices import add_alternative
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Mapping, Sequence

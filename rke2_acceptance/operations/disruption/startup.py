@@ -70,11 +70,13 @@ def _check_databases(ctx: Context, disruption: Disruption) -> Query[Findings]:
     """Return a finding for each resumed etcd server whose start would found a new cluster."""
     # Any other server runs, and so it has a database.
     servers = [node for node in disruption.nodes if node.runs_etcd and disruption.is_resumed]
-    hazards = yield [ctx.query(ServerStarts).hazard.subquery(server) for server in servers]
+    starts = ctx.query(ServerStarts)
+    may_start = yield {server: starts.may_start.subquery(server) for server in servers}
+    hazards = yield [starts.founding.subquery(server) for server in servers if may_start[server]]
     return tuple(
         PermanentFinding(
             hazard.reason,
-            where=hazard.server.name,
+            where=hazard.node.name,
             fix=[Fix(step, Effect.HARMLESS) for step in hazard.ways_on],
         )
         for hazard in hazards

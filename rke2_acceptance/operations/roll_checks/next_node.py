@@ -12,9 +12,9 @@ from rke2_acceptance.cluster.queries.findings import (
     Findings,
     Fix,
     Level,
-    add_alternative,
 )
 from rke2_acceptance.cluster.queries.kube.named_objects import format_kubectl
+from rke2_acceptance.cluster.queries.notices import add_alternative
 from rke2_acceptance.common.messages.text import format_count, sanitize
 from rke2_acceptance.components.etcd.status import check_member
 from rke2_acceptance.components.nodes.installation import normalize_version

@@ -11,10 +11,10 @@ from rke2_acceptance.cluster.queries.findings import (
     Finding,
     Findings,
     Level,
-    add_alternative,
 )
 from rke2_acceptance.cluster.queries.kube.namespaces import Namespaces
 from rke2_acceptance.cluster.queries.kube.pods import Pods
+from rke2_acceptance.cluster.queries.notices import add_alternative
 from rke2_acceptance.cluster.queries.polling import poll_until
 from rke2_acceptance.common.findings.verdicts import CheckFailedError
 from rke2_acceptance.drills.sandbox.removal import NamespaceRemover, NamespaceToRemove

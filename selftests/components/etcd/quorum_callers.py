@@ -17,7 +17,7 @@ from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.components.etcd import etcd, spare_quorum
 from rke2_acceptance.components.etcd.members import Peer
 from rke2_acceptance.components.etcd.status import MemberState
-from rke2_acceptance.operations.diagnosis import repair_filter
+from rke2_acceptance.operations.diagnosis import survey
 from rke2_acceptance.operations.diagnosis.causes import ETCD_QUORUM_CAUSE
 from rke2_acceptance.operations.diagnosis.examination import gate_causes
 from rke2_acceptance.operations.health.checks import etcd as health_etcd
@@ -291,8 +291,8 @@ class ReadyPod(str):
 def ask_advice_without_ssh(situation):
     nodes = dict.fromkeys(situation.listed, SimpleNamespace(is_ready=True))
     pods = [ReadyPod(f"kube-system/etcd-{server.name}") for server in situation.running]
-    with patch.multiple(repair_filter, get_nodes=lambda _: nodes, get_pods=lambda _: pods):
-        return repair_filter._has_spare_etcd_pods(situation, situation.node)
+    with patch.multiple(survey, get_nodes=lambda _: nodes, get_pods=lambda _: pods):
+        return survey._has_spare_etcd_pods(situation, situation.node)
 
 
 def ask_keep(situation):

@@ -20,11 +20,8 @@ from rke2_acceptance.components.nodes.start_rules.host_facts import (
 )
 from rke2_acceptance.operations.diagnosis.examination.pod_reduction import reduce_messages
 from rke2_acceptance.operations.diagnosis.premises import get_host_premises
-from rke2_acceptance.operations.diagnosis.repair_filter import (
-    Situation,
-    filter_findings,
-    filter_repair,
-)
+from rke2_acceptance.operations.diagnosis.repair_filter import filter_findings
+from rke2_acceptance.operations.diagnosis.step_rules import Situation, filter_repair
 from rke2_acceptance.records.applylog.explanations import join_restart
 from selftests.operations.health.harness import load_example, merge
 

@@ -21,19 +21,21 @@ from rke2_acceptance.cluster.queries.known_causes import load_known_lines
 from rke2_acceptance.cluster.queries.results import Unknown
 from rke2_acceptance.cluster.transport.errors import TransportError
 from rke2_acceptance.common.findings.catalog import load_catalog
-from rke2_acceptance.common.findings.repairs import Edit, Effect, Precondition, describe_conditions
+from rke2_acceptance.common.findings.repairs import (
+    END_THE_SPLIT,
+    Edit,
+    Effect,
+    Precondition,
+    describe_conditions,
+)
 from rke2_acceptance.common.findings.verdicts import CheckFailedError, InconclusiveError
 from rke2_acceptance.components.etcd.etcd import build_split_finding
 from rke2_acceptance.components.nodes.restore_guard import FOLLOW_THE_RESTORE
 from rke2_acceptance.drills.advice import adapt_advice
-from rke2_acceptance.operations.diagnosis import repair_filter
+from rke2_acceptance.operations.diagnosis import survey
 from rke2_acceptance.operations.diagnosis.commands import adapt_commands
-from rke2_acceptance.operations.diagnosis.repair_filter import (
-    END_THE_SPLIT,
-    Situation,
-    filter_findings,
-    filter_repair,
-)
+from rke2_acceptance.operations.diagnosis.repair_filter import filter_findings
+from rke2_acceptance.operations.diagnosis.step_rules import Situation, filter_repair
 from rke2_acceptance.operations.disruption.acceptances import offer_acceptance
 from rke2_acceptance.operations.health.checks import quorum
 from rke2_acceptance.records.applylog.explanations import join_restart
@@ -239,12 +241,12 @@ def world(monkeypatch):
         yield []
         return SimpleNamespace(can_spare_node=node.name not in facts.needed)
 
-    monkeypatch.setattr(repair_filter.RestoreGuards, "is_any_guarded", is_any_guarded)
-    monkeypatch.setattr(repair_filter, "query_etcd_state", query_etcd_state)
-    monkeypatch.setattr(repair_filter.EtcdClusters, "running", lambda _: facts.clusters)
+    monkeypatch.setattr(survey.RestoreGuards, "is_any_guarded", is_any_guarded)
+    monkeypatch.setattr(survey, "query_etcd_state", query_etcd_state)
+    monkeypatch.setattr(survey.EtcdClusters, "running", lambda _: facts.clusters)
     # `test_server_rules.py` tries these rules on the lab.
-    monkeypatch.setattr(repair_filter.ServerRules, "list_hazards", lambda *_, **__: [])
-    monkeypatch.setattr(repair_filter.ServerRules, "apply", lambda _, steps, *__: steps)
+    monkeypatch.setattr(survey.ServerRules, "list_hazards", lambda *_, **__: [])
+    monkeypatch.setattr(survey.ServerRules, "apply", lambda _, steps, *__: steps)
     facts.client = SimpleNamespace(get_cached=lambda _: None, send=lambda _: {})
     return facts
 
@@ -386,8 +388,8 @@ def test_without_ssh_the_pods_of_etcd_show_the_quorum(
 
     nodes = {name: SimpleNamespace(is_ready=i not in not_ready) for i, name in enumerate(SERVERS)}
     pods = [Pod(f"kube-system/etcd-{name}") for name in SERVERS]
-    monkeypatch.setattr(repair_filter, "get_nodes", lambda _: nodes)
-    monkeypatch.setattr(repair_filter, "get_pods", lambda _: pods)
+    monkeypatch.setattr(survey, "get_nodes", lambda _: nodes)
+    monkeypatch.setattr(survey, "get_pods", lambda _: pods)
     servers = CLUSTER.etcd_nodes[:count]
     cluster = SimpleNamespace(
         is_api_only=True, nodes=servers, etcd_nodes=servers, platform_namespaces=None

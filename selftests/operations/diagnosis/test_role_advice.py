@@ -15,7 +15,7 @@ from rke2_acceptance.components.nodes.role_steps import APPLY_THE_ROLE
 from rke2_acceptance.components.nodes.setting_keys import FORMS
 from rke2_acceptance.components.nodes.startup import StartupSettings
 from rke2_acceptance.operations.diagnosis.advice import prepare_advice, refer_to_role
-from rke2_acceptance.operations.diagnosis.repair_filter import Situation, filter_repair
+from rke2_acceptance.operations.diagnosis.step_rules import Situation, filter_repair
 
 CLUSTER = SimpleNamespace(
     has=lambda _: True,

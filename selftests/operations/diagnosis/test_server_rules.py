@@ -15,7 +15,7 @@ from rke2_acceptance.components.nodes.role_steps import APPLY_THE_ROLE
 from rke2_acceptance.lab.components.rolls.installer import install_rke2
 from rke2_acceptance.operations.diagnosis.occasion import ROUTINE, Occasion
 from rke2_acceptance.operations.diagnosis.repair_filter import (
-    filter_examined_repair,
+    Examined,
     filter_findings,
 )
 from rke2_acceptance.operations.diagnosis.stop_obstacles import (
@@ -77,6 +77,10 @@ OBSTACLES = {
         [fault("api-refused", node=name) for name in (FIRST, THIRD)],
         "the last API server",
     ),
+    Question.VIP: (
+        [fault("keepalived-stopped", node=name) for name in (FIRST, THIRD)],
+        "no other server can take over the VIP",
+    ),
     Question.PORTS: ([fault("port-closed", node=FIRST, port=2380)], "listens on TCP 2380"),
     Question.SAME_VERSION: ([stage_next_release], "v1.37.0"),
     Question.CONFIGURATION: ([configure(SECOND, "tls-san: [a")], "not valid YAML"),
@@ -137,16 +141,15 @@ def advise(lab, steps, where, occasion=ROUTINE):
 
 
 def advise_after_examination(lab, steps, where):
-    context = create_context(lab)
-    return filter_examined_repair(
-        steps, [where], context, ROUTINE, is_about_rke2=True, may_restart=False
-    )
+    finding = Finding("broken", where=where, fix=steps)
+    (filtered,) = filter_findings([finding], create_context(lab), examined=Examined.RKE2)
+    return filtered.fix
 
 
 def test_every_effect_and_every_question_is_tried():
     effects = {effect for steps in STARTS.values() for step in steps for effect in step.effects}
     assert effects >= NODE_STOPS | RKE2_STARTS
-    assert tuple(OBSTACLES) == QUESTIONS
+    assert set(OBSTACLES) == set(QUESTIONS)
 
 
 @pytest.mark.parametrize("question", OBSTACLES)
@@ -253,7 +256,9 @@ def test_the_other_servers_keep_their_starts(lab):
 
 def test_a_server_without_a_database_may_start_if_it_has_a_cluster_to_join(lab):
     lab.apply(*stop(SECOND), remove_database(SECOND))
-    assert advise(lab, [START], SECOND) == (START,)
+    caution, start = advise(lab, [START], SECOND)
+    assert caution.startswith(f"Take care on {SECOND}: it has no etcd database")
+    assert start == START
 
 
 def test_a_database_that_cannot_be_read_is_not_missing(lab):
@@ -276,6 +281,14 @@ def test_the_steps_for_joining_again_keep_their_own_rules(lab):
 def test_a_broken_server_is_not_asked_whether_it_may_go(lab):
     lab.apply(fault("api-not-ready", node=SECOND), *OBSTACLES[Question.PORTS][0])
     assert advise(lab, [RESTART], SECOND) == (RESTART,)
+
+
+def test_a_server_that_only_votes_is_asked_whether_it_could_connect_again(lab):
+    lab.apply(*(fault("api-refused", node=name) for name in (FIRST, SECOND, THIRD)))
+    assert advise(lab, [RESTART], SECOND) == (RESTART,)
+    lab.apply(*OBSTACLES[Question.PORTS][0])
+    lab.client.clear_cache()
+    assert "2380" in advise(lab, [RESTART], SECOND)[0]
 
 
 def test_a_step_for_the_servers_needs_their_votes_whichever_node_has_failed(lab):

@@ -11,9 +11,9 @@ import pytest
 
 from rke2_acceptance.cluster.queries.findings import Finding
 from rke2_acceptance.common.findings.causes import IF_INCONCLUSIVE, Cause
+from rke2_acceptance.common.findings.repairs import END_THE_SPLIT
 from rke2_acceptance.common.findings.verdicts import CheckFailedError, InconclusiveError, Verdict
 from rke2_acceptance.operations.diagnosis.examination.keepalived_log import find_keepalived_error
-from rke2_acceptance.operations.diagnosis.repair_filter import END_THE_SPLIT
 from rke2_acceptance.procedures.gates import GATES, get_gate, select_procedure
 from rke2_acceptance.records.applylog.record import GateRecord
 from rke2_acceptance.records.applylog.state.log_state import LogState

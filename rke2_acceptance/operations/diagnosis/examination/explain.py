@@ -31,7 +31,7 @@ from rke2_acceptance.operations.diagnosis.examination.other_end import Refusal, 
 from rke2_acceptance.operations.diagnosis.examination.pod_reduction import reduce_topic
 from rke2_acceptance.operations.diagnosis.examination.recurring import find_recurring_node_line
 from rke2_acceptance.operations.diagnosis.examination.reduction import Strength, find_decisive_lines
-from rke2_acceptance.operations.diagnosis.repair_filter import Situation, filter_repair
+from rke2_acceptance.operations.diagnosis.step_rules import Situation, filter_repair
 from rke2_acceptance.records.applylog.explanations import Explanation
 
 if TYPE_CHECKING:

@@ -10,13 +10,13 @@ from typing import TYPE_CHECKING, Final
 
 from rke2_acceptance.cluster.inventory.cluster import Role
 from rke2_acceptance.cluster.inventory.parts import Part
+from rke2_acceptance.cluster.queries.assertions import add_subjects
 from rke2_acceptance.cluster.queries.finding_codes import FindingCode
 from rke2_acceptance.cluster.queries.findings import (
     Diagnose,
     Finding,
     Fix,
     Hint,
-    add_subjects,
     split_into_findings,
 )
 from rke2_acceptance.cluster.queries.host.tcp import Ports, TcpResult

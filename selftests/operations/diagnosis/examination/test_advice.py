@@ -10,7 +10,7 @@ from rke2_acceptance.cluster.queries.known_causes import Log, load_known_lines
 from rke2_acceptance.common.findings.repairs import Precondition
 from rke2_acceptance.operations.diagnosis.examination.advice import interpret_line
 from rke2_acceptance.operations.diagnosis.examination.reduction import DecisiveLine, Strength
-from rke2_acceptance.operations.diagnosis.repair_filter import Situation, filter_repair
+from rke2_acceptance.operations.diagnosis.step_rules import Situation, filter_repair
 
 KNOWN = load_known_lines()
 CAUSES = KNOWN.causes

@@ -40,9 +40,10 @@ command names. W-1 and W-2 have their own rules about the other agents.
 the node's next start. The undo itself never waits.
 - A plain drill is a test of yours that sends its own commands. It may stop all servers on \
 purpose, so it is refused for etcd's quorum only if another member was down before it began. For \
-example, it may not stop cp1 while cp3 has failed. A setting that would reset etcd or change the \
-datastore refuses only its first stop of a healthy server. If the servers merely name different \
-addresses of a datastore, it gets a warning.
+example, it may not stop cp1 while cp3 has failed. Apart from the killall script, the other \
+obstacles refuse only its first stop of a working server, and are warnings for an agent or a \
+drain. The API and volumes do not refuse it once it has taken a server down. In its teardown, only \
+the killall script and the datastore do.
 - A roll does refuse an etcd server while port 2379 or 2380 is blocked between the servers, \
 unless that server is resumed or replaced. `--accept` names this as `next.rejoin`.
 - An upgrade may change the version, and a replaced host has gates of its own for its first start.

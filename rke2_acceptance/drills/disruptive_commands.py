@@ -1,4 +1,4 @@
-"""Recognizes the shell commands that stop or start RKE2, or that take its node down.
+"""Recognizes the shell commands that stop or start RKE2, or that take a node out of service.
 
 Only the text is read, so a script on the host is not seen, and every branch counts as taken.
 """
@@ -10,7 +10,7 @@ import re
 import shlex
 from enum import Enum, auto
 from fnmatch import fnmatchcase
-from itertools import dropwhile
+from itertools import dropwhile, pairwise
 from posixpath import basename
 from typing import TYPE_CHECKING, Final
 
@@ -31,13 +31,15 @@ class CommandEffect(Enum):
     REBOOT = auto()
     POWER_OFF = auto()
     DRAIN = auto()
+    CORDON = auto()
 
 
-STOPPING_EFFECTS: Final = frozenset(CommandEffect) - {CommandEffect.START, CommandEffect.DRAIN}
+SCHEDULING_EFFECTS: Final = frozenset({CommandEffect.DRAIN, CommandEffect.CORDON})
+STOPPING_EFFECTS: Final = frozenset(CommandEffect) - SCHEDULING_EFFECTS - {CommandEffect.START}
 
 _ROOT_NAMES: Final = frozenset({"root", "#0"})
 _KNOWN_WRAPPERS: Final = frozenset({"flock", "runuser", "unshare", "taskset", "chrt", "strace"})
-_RKE2_UNITS: Final = ("rke2-server.service", "rke2-agent.service")
+RKE2_UNITS: Final = ("rke2-server.service", "rke2-agent.service")
 _KILLALL: Final = "rke2-killall"
 _SYSRQ_TRIGGER: Final = "/proc/sysrq-trigger"
 _UNIT_VERBS: Final = {
@@ -63,6 +65,12 @@ _POWER_VERBS: Final = {
     "halt": CommandEffect.POWER_OFF,
     "shutdown": CommandEffect.POWER_OFF,
 }
+_SYSTEM_VERBS: Final = _POWER_VERBS | dict.fromkeys(["rescue", "emergency"], CommandEffect.STOP)
+_SYSRQ_KEYS: Final = {
+    "b": CommandEffect.REBOOT,
+    "c": CommandEffect.REBOOT,
+    "o": CommandEffect.POWER_OFF,
+}
 _RUNLEVELS: Final = {"0": CommandEffect.POWER_OFF, "6": CommandEffect.REBOOT}
 _NO_ACTION_OPTIONS: Final = frozenset({"--help", "--version", "--dry-run", "--when=cancel"})
 _NO_SHUTDOWN_OPTIONS: Final = frozenset({"-c", "-k", "-w", "--wtmp-only", "--show"})
@@ -71,6 +79,7 @@ _SUDO_LONG_OPTIONS: Final = (
     *("askpass", "background", "list", "login", "non-interactive", "preserve-env", "set-home"),
     *("shell", "stdin", "chdir=", "group=", "other-user=", "prompt=", "user="),
 )
+_SSH_OPTIONS: Final = "46AaCfGgKkMNnqsTtVvXxYyB:b:c:D:E:e:F:I:i:J:L:l:m:O:o:P:p:Q:R:S:W:w:"
 _COMMAND_OPTIONS: Final = frozenset({"-c", "--command"})
 _FLOCK_OPTION_PATTERN: Final = re.compile(r"-.*|\d[\d.]*")
 _SHELLS: Final = frozenset({"sh", "bash", "dash", "ash", "zsh", "ksh", "su"})
@@ -101,13 +110,20 @@ _HERE_DOCUMENT_PATTERN: Final = re.compile(
     r"""<<-?\s*['"]?(?P<end>\w+)['"]?(?P<rest>[^\n]*)\n(?P<body>.*?)\n\t*(?P=end)$""",
     re.DOTALL | re.MULTILINE,
 )
-_DRAIN_ARGUMENTS_PATTERN: Final = re.compile(r"kubectl\b[^;&|#\n]*?\sdrain\s([^;&|#\n]*)")
+_DRAIN_ARGUMENTS_PATTERN: Final = re.compile(
+    r"(?:kubectl\b|\$)[^;&|#\n]*?\s(?:drain|taint)\s([^;&|#\n]*)"
+)
+_KUBECTL_OPTION_WITH_VALUE: Final = re.compile(
+    r"-[a-z]|--(?!insecure-|match-server-|disable-|warnings-)[\w-]+"
+)
+_KUBECTL_DRY_RUN_OPTIONS: Final = frozenset({"--dry-run=client", "--dry-run=server", "-h"})
+_UNSCHEDULABLE_PATTERN: Final = re.compile(r"unschedulable\W+(?:value\W+)?true")
 _NULL_SIGNAL_PATTERN: Final = re.compile(r"(?:^| )(?:-|-[sn] ?|--signal[ =])0(?: |$)")
 _RKE2_PROCESS_PATTERN: Final = re.compile(r"\brke2(?:-server|-agent)?(?![\w/-])")
 
 
 def list_effects(
-    command: str, units: Sequence[str] = _RKE2_UNITS, stdin: str = ""
+    command: str, units: Sequence[str] = RKE2_UNITS, stdin: str = ""
 ) -> list[CommandEffect]:
     """Return what a command line does to RKE2 and to its node, in order.
 
@@ -124,7 +140,8 @@ def list_root_effects(
 ) -> list[CommandEffect]:
     """Return only those effects that root causes. `is_root` describes the login user.
 
-    An unknown program that gets the path of the killall script is not assumed to run it.
+    An unknown program that gets the path of the killall script is not assumed to run it. Effects
+    on another host that the command reaches with ssh are included.
     """
     found: list[CommandEffect] = []
     script = _RootScript(command, units, stdin, found, is_root=is_root)
@@ -144,7 +161,7 @@ def list_drained_nodes(script: str, nodes: Sequence[Node]) -> list[Node]:
 
 def only_starts_rke2(command: str) -> bool:
     """Return whether a command line starts RKE2's unit, and does nothing else."""
-    return set(_Script(command, _RKE2_UNITS).find_effects()) == {CommandEffect.START}
+    return set(_Script(command, RKE2_UNITS).find_effects()) == {CommandEffect.START}
 
 
 class _Script:
@@ -170,8 +187,8 @@ class _Script:
                     yield from self._read_script(match[1] or match[2] or "")
                 if not redirection:
                     words.append(_unquote(word))
-                elif word == _SYSRQ_TRIGGER and words[-1:] in (["b"], ["c"]):
-                    yield CommandEffect.REBOOT
+                elif word == _SYSRQ_TRIGGER and words:
+                    yield _SYSRQ_KEYS.get(words[-1])
             redirection = token["redirection"]
         for trap in self._traps:
             yield from self._read_script(trap)
@@ -224,7 +241,7 @@ class _Script:
             # Unlike a trap for an error or a signal, this one always runs, and it runs last.
             self._traps.append(arguments[0])
         elif program == "tee" and _SYSRQ_TRIGGER in arguments:
-            return CommandEffect.REBOOT if self._inputs[-1].strip() in {"b", "c"} else None
+            return _SYSRQ_KEYS.get(self._inputs[-1].strip())
         return None
 
     def _read_shell(self, arguments: list[str]) -> Iterator[CommandEffect | None]:
@@ -254,12 +271,12 @@ class _Script:
             yield None
             return
         if verb is None:
-            yield _POWER_VERBS.get(operands[0]) if operands else None
+            yield _SYSTEM_VERBS.get(operands[0]) if operands else None
             return
         operands.remove(verb)
         for name in operands:
             if verb in {"start", "isolate"} and name.endswith(".target"):
-                yield _POWER_VERBS.get(name.removesuffix(".target"))
+                yield _SYSTEM_VERBS.get(name.removesuffix(".target"))
             else:
                 yield verbs.get(verb) if self._is_rke2_unit(name) else None
 
@@ -282,8 +299,8 @@ class _Script:
             # `kill` takes a process ID, which another part of the script has looked up.
             target = self._text if program == "kill" else " ".join(arguments)
             return CommandEffect.RESTART if _RKE2_PROCESS_PATTERN.search(target) else None
-        if program == "kubectl" and "drain" in arguments:
-            return CommandEffect.DRAIN
+        if program == "kubectl" or "$" in program or "`" in program:
+            return _find_kubectl_effect(arguments)
         return CommandEffect.STOP if program == "rke2-uninstall.sh" else None
 
 
@@ -332,10 +349,46 @@ class _RootScript(_Script):
         self, program: str, arguments: list[str]
     ) -> Iterator[CommandEffect | None]:
         """Read the wrapped command, unless it may be a mere path of the killall script."""
+        if program == "ssh":
+            logs_in_as_root, command = _parse_ssh(arguments)
+            is_root = logs_in_as_root or self._is_root
+            stdin = "\n".join(self._inputs)
+            remote = _RootScript(command or "sh", RKE2_UNITS, stdin, self._found, is_root=is_root)
+            return remote.find_effects()
         wrapped = _find_wrapped_command(program, arguments)
         if wrapped and _KILLALL in wrapped[0] and program not in _KNOWN_WRAPPERS:
             return iter(())
         return self._read_command(wrapped)
+
+
+def _find_kubectl_effect(arguments: list[str]) -> CommandEffect | None:
+    """Return whether kubectl drains or cordons a node, also by means of a taint or a patch."""
+    if _KUBECTL_DRY_RUN_OPTIONS.intersection(arguments):
+        return None
+    # Only the subcommand counts, because a container or a Job may be called `drain` too.
+    operands = (
+        word
+        for previous, word in pairwise(["", *arguments])
+        if not (word.startswith(("-", "$")) or _KUBECTL_OPTION_WITH_VALUE.fullmatch(previous))
+    )
+    verb = next(operands, None)
+    taints = {word.rpartition(":")[2] for word in arguments} if verb == "taint" else set()
+    if verb == "drain" or "NoExecute" in taints:
+        return CommandEffect.DRAIN
+    is_patched = verb == "patch" and _UNSCHEDULABLE_PATTERN.search(" ".join(arguments))
+    is_cordon = verb == "cordon" or "NoSchedule" in taints or is_patched
+    return CommandEffect.CORDON if is_cordon else None
+
+
+def _parse_ssh(arguments: list[str]) -> tuple[bool, str]:
+    """Return whether ssh is told to log in as root, and the command line that it runs."""
+    try:
+        options, (destination, *rest) = getopt.getopt(arguments, _SSH_OPTIONS)
+        more_options, command = getopt.getopt(rest, _SSH_OPTIONS)
+    except (getopt.GetoptError, ValueError):
+        return False, ""
+    is_root = destination.startswith("root@") or ("-l", "root") in options + more_options
+    return is_root, " ".join(command)
 
 
 def _parse_sudo(arguments: list[str]) -> tuple[str, list[str]]:
@@ -391,7 +444,7 @@ def _find_wrapped_command(program: str, arguments: list[str]) -> list[str]:
         return list(dropwhile(_FLOCK_OPTION_PATTERN.fullmatch, arguments))[1:]
     for position, argument in enumerate(arguments):
         name = basename(argument)
-        if name in {"systemctl", *_SHELLS} or _KILLALL in name:
+        if name in {"systemctl", "kubectl", *_SHELLS} or _KILLALL in name:
             return arguments[position:]
         if argument in _COMMAND_OPTIONS and program in {"flock", "runuser", "script"}:
             return ["sh", *arguments[position:]]

@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 import threading
 from contextlib import contextmanager
-from typing import TYPE_CHECKING, Any, ClassVar, Final
+from typing import TYPE_CHECKING, Any, Final
 
 from testinfra.backend import base as testinfra_base
 
@@ -21,7 +21,7 @@ from rke2_acceptance.cluster.transport.secret_commands import may_print_secret
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Collection, Iterator
+    from collections.abc import Collection, Iterator
 
     from rke2_acceptance.cluster.transport.gate_reader import GetGateReader
     from rke2_acceptance.cluster.transport.hostspecs import HostResolver, HostTarget
@@ -52,8 +52,6 @@ class BastionBackend(testinfra_base.BaseBackend):  # type: ignore[misc]  # testi
 
     NAME = "bastion"
     HAS_RUN_ANSIBLE = True
-    on_result: ClassVar[Callable[[str, bytes], None] | None] = None
-    """Receives the host's name and the standard error of each command that ran to its end."""
 
     def __init__(
         self,
@@ -132,8 +130,6 @@ class BastionBackend(testinfra_base.BaseBackend):  # type: ignore[misc]  # testi
             result, command, expected
         ) or self._find_sudo_error(result):
             raise self.client.record_inconclusive(result.request, problem)
-        if BastionBackend.on_result:
-            BastionBackend.on_result(self.hostname, result.stderr)
         return result
 
     def _send(self, line: str, *, is_harmless: bool = False) -> CommandResult:

@@ -59,7 +59,6 @@ _RUN_DRILL: Final = (run_drill.__module__, run_drill.__name__)
 _RELAYING_MODULES: Final = (
     __name__,
     "checks.testinfra_usage",
-    "own_gates.unmarked_drills",
     "drills.read_only_context",
     "operations.health.context",
 )

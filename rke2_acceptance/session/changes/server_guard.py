@@ -1,7 +1,7 @@
 """Protects the nodes during a user's drill, however its test sends its commands.
 
 Such a drill may be a repair, one half of a procedure, or a deliberate total outage. So it may begin
-on an unhealthy cluster, and it may leave a server stopped if it never tries to start it.
+on an unhealthy cluster, and it may leave a node stopped for a later drill of its run.
 """
 
 from __future__ import annotations
@@ -22,16 +22,22 @@ from rke2_acceptance.cluster.queries.findings import (
     get_level,
 )
 from rke2_acceptance.cluster.queries.host.machine import Machines
-from rke2_acceptance.cluster.queries.host.units import get_rke2_unit_name
+from rke2_acceptance.cluster.queries.host.units import Units, get_rke2_unit_name
 from rke2_acceptance.cluster.queries.polling import Deadline, poll_until
 from rke2_acceptance.cluster.queries.results import Unknown, value_or_unknown
-from rke2_acceptance.common.findings.verdicts import InconclusiveError
+from rke2_acceptance.common.findings.verdicts import CheckFailedError, InconclusiveError
 from rke2_acceptance.components.control_plane.servers import Servers
 from rke2_acceptance.components.etcd.majority import count_quorum
 from rke2_acceptance.drills.advice import adapt_advice
-from rke2_acceptance.drills.disruptive_commands import STOPPING_EFFECTS, CommandEffect
+from rke2_acceptance.drills.disruptive_commands import (
+    SCHEDULING_EFFECTS,
+    STOPPING_EFFECTS,
+    CommandEffect,
+)
+from rke2_acceptance.drills.health import DisruptionKind
 from rke2_acceptance.drills.locks import DrillRefusedError
 from rke2_acceptance.drills.node_return import (
+    API_SERVER,
     ETCD,
     NODE_OBJECT,
     RKE2,
@@ -51,6 +57,7 @@ if TYPE_CHECKING:
     from rke2_acceptance.cluster.queries.polling import OnWait
     from rke2_acceptance.cluster.transport.remote_client import RemoteClient
     from rke2_acceptance.drills.plan import PlanningClient
+    from rke2_acceptance.operations.disruption.model import Question
 
 _LASTING_STOPS: Final = frozenset({CommandEffect.STOP, CommandEffect.KILLALL})
 _SHUTDOWNS: Final = frozenset({CommandEffect.REBOOT, CommandEffect.POWER_OFF})
@@ -85,6 +92,8 @@ class ServerGuard:
         warnings: The warnings about the current host's test.
         is_repeat: Whether the current host's test repeats one that has left the latch.
         is_in_teardown: Whether the test's fixtures are being torn down.
+        has_later_drill: Whether another drill of this run follows, which may start a stopped node.
+        has_later_host: Whether this drill has yet to run on another host.
         awaited: By node name, the parts that the log shows as taken down and not yet returned.
         lost_earlier: The names of the nodes that did not return from the attempt being repeated.
         log: Writes a change of `awaited` to the log.
@@ -98,6 +107,8 @@ class ServerGuard:
     warnings: list[str] = field(default_factory=list)
     is_repeat: bool = False
     is_in_teardown: bool = False
+    has_later_drill: bool = False
+    has_later_host: bool = False
     awaited: dict[str, frozenset[str]] = field(default_factory=dict)
     lost_earlier: Collection[str] = ()
     log: Callable[..., object] = field(default=lambda **_fields: None)
@@ -145,6 +156,20 @@ class ServerGuard:
         self._add_to_baseline(self.cluster.control_planes)
         self._votes = Servers(self.cluster, self.client).votes()
         self._cordoned_before = Servers(self.cluster, self.client).cordoned_nodes()
+
+    def resume_stops(self, names: Collection[str]) -> None:
+        """Follow the nodes that the attempt being repeated has left stopped, if they still are."""
+        nodes = [node for node in self.cluster.nodes if node.name in self.awaited.keys() & names]
+        if agents := [node for node in nodes if node in self.cluster.workers]:
+            self._add_to_baseline(agents)
+        for node in filter(self._unhealthy.__contains__, nodes):
+            self._expect(node, self.awaited[node.name])
+            self._stopped.add(node)
+
+    @property
+    def left_stopped(self) -> list[str]:
+        """Return the names of the nodes that were stopped, and were down after the latest test."""
+        return sorted(node.name for node in self._stopped.intersection(self._absent))
 
     def _expect_lost_nodes(self) -> None:
         """Await what an earlier attempt has lost, even if its repeat finds nothing left to do."""
@@ -240,18 +265,16 @@ class ServerGuard:
         return self.is_in_teardown or not self._taken_down.isdisjoint(self.cluster.control_planes)
 
     def _check_obstacles(self, node: Node, effects: Sequence[CommandEffect]) -> None:
-        """Refuse a command that could destroy data, and warn about every other obstacle."""
+        """Refuse a command that could destroy data or end a working server for good, or warn."""
         # The start rules take time to import, and most runs take no node down.
         from rke2_acceptance.operations.disruption.assessment import assess
         from rke2_acceptance.operations.disruption.model import Disruption, Question
         from rke2_acceptance.operations.disruption.policy import POLICIES, Caller
 
         policy = POLICIES[Caller.PLAIN_DRILL]
-        is_untouched = self.is_running(node) and node not in self._taken_down
+        binding = self._list_binding_questions(node)
         if self._may_be_undoing(node):
-            questions = [Question.KILLALL, Question.MOUNTS]
-            if is_untouched:
-                questions.append(Question.DATASTORE)
+            questions = [Question.KILLALL, Question.MOUNTS, *binding]
             policy = {question: policy[question] for question in questions}
         list_hosts_behind = self.client.bastion.list_hosts_behind
         for kind in dict.fromkeys(filter(None, map(DISRUPTION_KINDS.get, effects))):
@@ -261,17 +284,40 @@ class ServerGuard:
             # Broken settings make the script's effect unknown, and a repair must still run.
             if unsafe := [finding for finding in killall if get_level(finding) is Level.FAIL]:
                 raise DrillRefusedError(format_findings(unsafe))
-            datastore = assessment.refusals.get(Question.DATASTORE)
-            # The test may have stopped the server with a script, which the guard does not see.
-            if datastore and is_untouched and RKE2 in self._read_states([node])[node].healthy_parts:
-                consequence = f"the command that stops {node.name} is refused"
-                raise DrillRefusedError(format_findings(datastore, consequence))
+            obstacles = {
+                name: found for name, found in assessment.refusals.items() if name in binding
+            }
+            if obstacles and kind is not DisruptionKind.DRAIN:
+                # The test may have stopped the server with a script, which the guard does not see.
+                healthy_parts = self._read_states([node])[node].healthy_parts
+                if API_SERVER not in healthy_parts:
+                    # No API is lost, and the restart may be the repair.
+                    obstacles.pop(Question.API, None)
+                if obstacles and RKE2 in healthy_parts:
+                    findings = chain.from_iterable(obstacles.values())
+                    consequence = f"the command that stops {node.name} is refused"
+                    raise DrillRefusedError(format_findings(findings, consequence))
             for note in assessment.notes:
                 self.add_note(note)
             for _, warning in assessment.warnings:
                 self._warn(warning)
             for finding in chain.from_iterable(assessment.refusals.values()):
                 self._warn(Finding(finding))
+
+    def _list_binding_questions(self, node: Node) -> list[Question]:
+        """Return the questions that refuse the first stop of a server. Otherwise there are none."""
+        from rke2_acceptance.operations.disruption.model import Question
+
+        servers = self.cluster.control_planes
+        if node not in servers or node in self._taken_down or not self.is_running(node):
+            return []
+        questions = [Question.DATASTORE]
+        if not self.is_in_teardown:
+            questions += [Question.CONFIGURATION, Question.PREREQUISITES, Question.REJOIN]
+        # What the drills' own stops have done to the API and to volumes is a deliberate outage.
+        if not self._may_be_undoing(node) and self._stopped.isdisjoint(servers):
+            questions += [Question.API] if self._stopped else [Question.API, Question.VOLUMES]
+        return questions
 
     def _warn(self, finding: Finding) -> None:
         """Print a warning once, without its advice, and keep it for the test's record."""
@@ -316,7 +362,7 @@ class ServerGuard:
             self._stopped.add(node)
             self._started.discard(node)
             return
-        if effect is CommandEffect.DRAIN:
+        if effect in SCHEDULING_EFFECTS:
             return
         self._stopped.discard(node)
         self._stopped_earlier.discard(node)
@@ -343,7 +389,7 @@ class ServerGuard:
         """Wait for the nodes that were healthy, and report those left stopped or cordoned.
 
         Raises:
-            CheckFailedError: A node has not returned in time.
+            CheckFailedError: A node has not returned in time, or no drill is left to start it.
             InconclusiveError: No server can be reached, or the state of a node is unknown.
         """
         self._expect_lost_nodes()
@@ -356,15 +402,17 @@ class ServerGuard:
         shutdown_deadline = Deadline.after(limits.server_stop)
         awaits_shutdown = bool(self._old_boot_ids or self._boot_ids_before_power_off)
         warnings: list[str] = []
+        abandoned: list[Finding] = []
 
         def check_servers() -> str:
             warnings.clear()
+            abandoned.clear()
             pending = self._list_pending_reboots()
             if pending and not shutdown_deadline.expired:
                 return format_findings(pending)
             # The reboot may have been conditional, cancelled, or scheduled for later.
             warnings.extend(pending)
-            problems = self._check_servers(warnings)
+            problems = self._check_servers(warnings, abandoned)
             if problems or shutdown_deadline.expired:
                 return problems
             # A command also returns before its power-off, which must not go unreported.
@@ -384,12 +432,14 @@ class ServerGuard:
         try:
             wait()
             restarted = self._started.union(self._old_boot_ids)
-            if delay := get_pod_status_delay(limits, self._healthy, restarted):
+            if not abandoned and (delay := get_pod_status_delay(limits, self._healthy, restarted)):
                 time.sleep(delay)
                 wait()
             # These are not warnings, because `--fail-on=warning` would then stop a correct drill.
             for note in (*self._list_pending_power_offs(), *self._list_new_cordons()):
                 self.add_note(note)
+            if abandoned:
+                raise CheckFailedError(format_findings(abandoned))
         finally:
             self.warnings += warnings
             self._log_awaited({node: self._list_awaited_parts(node) for node in self._healthy})
@@ -436,8 +486,8 @@ class ServerGuard:
             if node.name in cordoned and node.name not in before
         ]
 
-    def _check_servers(self, warnings: list[str]) -> str:
-        """Return what is wrong with the nodes that must return, and add warnings about others."""
+    def _check_servers(self, warnings: list[str], abandoned: list[Finding]) -> str:
+        """Return what is wrong with the nodes that may yet return, and list the others."""
         states = self._read_states(list(self._healthy))
         has_lost_quorum = self._has_given_up_quorum(states)
         has_no_api = self._stopped.issuperset(self.cluster.api_servers)
@@ -453,14 +503,15 @@ class ServerGuard:
                 )
                 continue
             self._absent[node] = expected
-            if node in self._stopped:
-                unit = get_rke2_unit_name(node).removesuffix(".service")
-                start = Fix(f"on {node.name}: sudo systemctl start --no-block {unit}")
-                # A machine that is powering off still answers for a moment.
-                can_start = state.is_reachable and node not in self._boot_ids_before_power_off
-                advice = f"; start it {adapt_advice(self.cluster, start)}" if can_start else ""
-                drill = "an earlier drill" if node in self._stopped_earlier else "the drill"
-                warnings.append(f"{drill} has left {node.name} stopped{advice}")
+            # A machine that is powering off still answers for a moment.
+            is_on = state.is_reachable and node not in self._boot_ids_before_power_off
+            if node in self._stopped and not (is_on and self._is_starting(node, state)):
+                stop = self._describe_stop(node, can_start=is_on)
+                if self.has_later_drill or (self.has_later_host and node in self._stopped_earlier):
+                    warnings.append(f"{stop.observed}, and a later drill of this run must start it")
+                else:
+                    # A hypervisor may be switching the machine on, which the guard does not see.
+                    (abandoned if is_on else findings).append(stop)
             elif has_lost_quorum and state.is_reachable:
                 warnings.append(f"{node.name} has no quorum until the stopped servers are started")
             elif has_no_api and state.is_running:
@@ -474,6 +525,24 @@ class ServerGuard:
         if findings and not any(state.is_reachable for state in states.values()):
             raise InconclusiveError(format_findings(findings, "no server answers after the drill"))
         return format_findings(combine_findings(findings, ()))
+
+    def _is_starting(self, node: Node, state: NodeState) -> bool:
+        """Return whether something that the guard does not see, such as a script, started RKE2."""
+        if RKE2 in state.healthy_parts:
+            return True
+        unit = value_or_unknown(partial(Units(self.cluster, self.client).rke2, node))
+        return not isinstance(unit, Unknown) and unit.active == "activating"
+
+    def _describe_stop(self, node: Node, *, can_start: bool) -> Finding:
+        """Return the finding about a node that was left stopped."""
+        unit = get_rke2_unit_name(node).removesuffix(".service")
+        start = Fix(f"on {node.name}: sudo systemctl start --no-block {unit}")
+        drill = "an earlier drill" if node in self._stopped_earlier else "the drill"
+        return Finding(
+            f"{drill} has left {node.name} stopped",
+            where=node.name,
+            hint=adapt_advice(self.cluster, start) if can_start else Fix(f"power {node.name} on"),
+        )
 
     def _has_given_up_quorum(self, states: Mapping[Node, NodeState]) -> bool:
         """Return whether etcd has no quorum, and cannot have one without the stopped servers."""

@@ -14,7 +14,6 @@ import re
 import sys
 import sysconfig
 import threading
-import traceback
 import warnings
 from contextlib import contextmanager
 from functools import cache
@@ -89,31 +88,6 @@ class AssertionTracer:
         self._user_packages = {_get_package(module_name)} - INTERNAL_PACKAGES
         self._is_active = False
         self._sees_lines = True
-        self._asserting_frame: FrameType | None = None
-        self._first_statement: ast.Assert | None = None
-
-    @property
-    def is_past_first_assertion(self) -> bool:
-        """Return whether the first `assert`, or the first function that asserts, has ended."""
-        for frame, line in traceback.walk_stack(sys._getframe()):
-            if frame is self._asserting_frame:
-                return self._first_statement not in (None, find_assertion(frame, line))
-        return self.has_asserted
-
-    @property
-    def may_precede_assertions(self) -> bool:
-        """Return whether nothing is asserted yet, except by calling a function that can `raise`."""
-        frame = self._asserting_frame
-        if frame and self._first_statement is None and self._is_user_frame(frame):
-            return not self.is_past_first_assertion
-        return not self.has_asserted
-
-    def _record_assertion(self, frame: FrameType, statement: ast.Assert | None = None) -> None:
-        """Record that an assertion begins, unless it is not the first."""
-        if not self.has_asserted:
-            self.has_asserted = True
-            self._asserting_frame = frame
-            self._first_statement = statement
 
     @contextmanager
     def trace(self) -> Iterator[None]:
@@ -134,7 +108,6 @@ class AssertionTracer:
             self._is_active = False
             if self._sees_lines and not self.has_asserted and sys.gettrace() != self._on_call:
                 self.was_displaced = True
-            self._asserting_frame = None
             self._install(previous if callable(previous) else None)
             install_in_threads(previous_in_threads)
 
@@ -153,16 +126,16 @@ class AssertionTracer:
             return None
         elif self._is_user_frame(frame):
             if self._counts_when_called(frame.f_code):
-                self._record_assertion(frame)
+                self.has_asserted = True
             return self._on_line
         elif _is_asserting_call(frame) and self._is_called_by_user(frame):
-            self._record_assertion(frame)
+            self.has_asserted = True
         return None
 
     def _on_line(self, frame: FrameType, event: str, _argument: object) -> Any:
         """Record that a line with an `assert` is about to run."""
-        if event == "line" and (statement := find_assertion(frame, frame.f_lineno)):
-            self._record_assertion(frame, statement)
+        if event == "line" and find_assertion(frame, frame.f_lineno):
+            self.has_asserted = True
         return self._on_line
 
     def _is_user_frame(self, frame: FrameType) -> bool:

@@ -13,6 +13,7 @@ import pytest
 
 from rke2_acceptance.cluster.queries.findings import Finding
 from rke2_acceptance.cluster.queries.secrets import register_reply
+from rke2_acceptance.common.messages.random_words import hide_random_words
 from rke2_acceptance.session.checks import comparisons, subprocesses, tracebacks
 from rke2_acceptance.session.output.sanitize import sanitize_output
 
@@ -48,7 +49,9 @@ def format_custom_check_error(
     shows_source = not processes and not any(
         subprocesses.starts_subprocess(frame) for frame, _ in frames[-1:]
     )
-    lines = sanitize_output(message).splitlines()
+    message = sanitize_output(message)
+    # The test may have got such a word in a way that the suite does not record, as from `kube`.
+    lines = (message if is_import else hide_random_words(message)).splitlines()
     # pytest's diff repeats both values in fragments, which redaction may not recognize.
     relevant = [line for line in lines if line and not line.startswith("  ")]
     # In pytest's "where" lines, an object's repr is not useful and may contain the environment.

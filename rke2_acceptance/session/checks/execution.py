@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import inspect
 import threading
-from functools import partial
 from typing import TYPE_CHECKING
 
 import pytest
@@ -15,7 +14,7 @@ from rke2_acceptance.procedures.model.run_kinds import find_run_kind
 from rke2_acceptance.session.arguments import invocation
 from rke2_acceptance.session.interrupt_hooks import get_run
 from rke2_acceptance.session.marks import CUSTOM_CHECK, IS_NESTED, get_gate
-from rke2_acceptance.session.own_gates.running import ADMIT_AS_DRILL, get_logged_key
+from rke2_acceptance.session.own_gates.running import get_logged_key
 from rke2_acceptance.session.state import RUN
 
 if TYPE_CHECKING:
@@ -58,9 +57,6 @@ def admit_custom_check(item: pytest.Item, run: Run, attempt: GateAttempt) -> Non
             run.identify_cluster()
         run.drills.require_authorized(check)
         attempt.drill_admitted = True
-    elif IS_NESTED not in item.stash:
-        # The authorization of a roll does not extend to its custom checks.
-        item.stash[ADMIT_AS_DRILL] = partial(admission.admit_unmarked_drill, item, run, None)
     run.client.pop_evidence()
 
 

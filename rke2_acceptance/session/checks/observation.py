@@ -20,24 +20,18 @@ from rke2_acceptance.session.checks.assertion_tracing import (
     find_assertion,
     is_user_fixture,
 )
-from rke2_acceptance.session.checks.testinfra_usage import (
-    Command,
-    Usage,
-    list_error_lines,
-    record_usage,
-)
+from rke2_acceptance.session.checks.testinfra_usage import Command, Usage, record_usage
 from rke2_acceptance.session.interrupt_hooks import get_run
 from rke2_acceptance.session.own_gates import inspection
 from rke2_acceptance.session.state import RUN
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Generator, Iterator
-    from types import CodeType
 
     from rke2_acceptance.session.outcomes import GateAttempt
     from rke2_acceptance.session.run import Run
 
-_NOTHING_FOUND: Final = re.compile("No such file|No resources found", re.IGNORECASE)
+_NOTHING_FOUND: Final = re.compile("No such file", re.IGNORECASE)
 _MAX_ERROR_LENGTH: Final = 200
 
 
@@ -46,7 +40,7 @@ class Observation:
 
     def __init__(self, function: Callable[..., object]) -> None:
         self.tracer = AssertionTracer(function.__module__)
-        self.usage = Usage(self.tracer, getattr(inspect.unwrap(function), "__code__", None))
+        self.usage = Usage()
 
     @contextmanager
     def record(self, run: Run) -> Iterator[None]:
@@ -144,9 +138,6 @@ def _include_fixtures(
     observation: Observation, item: pytest.Function, attempt: GateAttempt
 ) -> list[pytest.FixtureDef[object]]:
     """Add what the user's fixtures have done to their test's observation, and return them."""
-    # A drill's denied command may have been its fault, which no other answer can replace.
-    if attempt.gate.drill or not observation.tracer.has_asserted:
-        observation.usage.answering_hosts.clear()
     observations = item.config.stash.get(_FIXTURES, {})
     used = set(item._request._fixture_defs.values())
     for fixture in list(used):
@@ -154,16 +145,10 @@ def _include_fixtures(
             # It extends the fixture that it overrides.
             used.update(item._fixtureinfo.name2fixturedefs.get(fixture.argname, ()))
     fixtures = [fixture for fixture in observations if fixture in used]
-    # A fixture reads the results of those that were set up before it.
-    later_fixtures: list[tuple[str, CodeType | None]] = []
     for fixture in reversed(fixtures):
         # A shared fixture may run commands whose results only other tests need.
         is_shared = fixture.scope != "function" and not attempt.gate.drill
-        usage = observations[fixture].usage
-        observation.usage.include(
-            usage, only_read_commands=is_shared, name=fixture.argname, later_fixtures=later_fixtures
-        )
-        later_fixtures.insert(0, (fixture.argname, usage.code))
+        observation.usage.include(observations[fixture].usage, only_read_commands=is_shared)
     if inspection.EMPTY_BODY in item.stash and not attempt.gate.is_custom:
         used = set(inspection.list_requested_fixtures(item))
     if any(observations[fixture].tracer.has_asserted for fixture in used.intersection(fixtures)):
@@ -174,35 +159,53 @@ def _include_fixtures(
 
 
 def _list_mistakes(usage: Usage) -> list[Finding]:
-    """Return the findings for ignored denials, and for assertions that could not have failed."""
-    findings = [_describe_denial(command) for command in _list_ignored_denials(usage)]
+    """Return the findings for ignored errors, and for assertions that could not have failed."""
+    findings = [_describe_error(command) for command in _list_ignored_errors(usage)]
     return findings + [assertion.finding for assertion in usage.list_misleading_assertions()]
 
 
-def _list_ignored_denials(usage: Usage) -> Iterator[Command]:
-    """Yield the commands that were denied and printed nothing, unless the test has noticed."""
+def _list_ignored_errors(usage: Usage) -> Iterator[Command]:
+    """Yield the commands whose error the test has mistaken for an answer, or has overlooked."""
     for command in usage.commands:
-        is_harmless = command.has_output or usage.has_other_evidence(command)
-        if command.denial and not is_harmless and not usage.has_read_status_or_error(command):
+        if command.denial:
+            # This counts even if nothing is read, because the command may be a drill's fault.
+            is_misleading = not command.has_answered
+        else:
+            is_empty = bool(command.errors) and not command.has_output
+            is_misleading = is_empty and usage.has_read_output(command)
+        if is_misleading and not usage.has_read_status_or_error(command):
             yield command
 
 
-def _describe_denial(command: Command) -> Finding:
-    """Return the finding for a denied command."""
-    return Finding(
-        f'the command at {command.location} gave no answer but the error "{command.denial}"',
-        where=command.result.backend.hostname,
-        hint=Fix("assert `.failed` if it must be denied, or run it inside `with host.sudo():`"),
-    )
+def _describe_error(command: Command) -> Finding:
+    """Return the finding for a command whose error the test has ignored."""
+    if command.denial:
+        observed = (
+            f'the test ignored the error "{command.denial}" of the command at {command.location}'
+        )
+        repair = (
+            "assert `.failed` if it must be denied, or run it inside `with host.sudo():`; "
+            "if its output is only context, add `2>&1` to it"
+        )
+    else:
+        observed = (
+            f"the test read only the empty output of the command at {command.location}, "
+            f"which failed with {_quote_error(command)}"
+        )
+        repair = "correct the command; if it may fail, read its `.rc`, or add `2>/dev/null` to it"
+    return Finding(observed, where=command.result.backend.hostname, hint=Fix(repair))
 
 
 def _explain_failure(usage: Usage, error: BaseException) -> Iterator[Finding]:
     """Yield the mistakes that can have made a test fail or skip itself on a healthy cluster."""
     if isinstance(error, CheckFailedError):
         return  # The suite has measured this failure itself.
-    for command in _list_ignored_denials(usage):
-        if usage.get_reads(command.result):
-            yield _describe_denial(command)
+    is_skip = isinstance(error, pytest.skip.Exception)
+    for command in _list_ignored_errors(usage):
+        # An error other than a denial may be the very fault that a failing test has found.
+        is_blind = command.denial and not command.has_output
+        if usage.get_reads(command.result) and (is_blind or is_skip):
+            yield _describe_error(command)
     *_, (frame, line) = traceback.walk_tb(error.__traceback__)
     for assertion in usage.list_misleading_assertions():
         # `assert not host.file(path)` fails although the file is missing.
@@ -224,7 +227,7 @@ def _check_without_assertion(
     for command in usage.commands:
         result = command.result
         # `grep` exits 1 without an error if nothing matches, and a loop over that output is sound.
-        has_found_nothing = all(map(_NOTHING_FOUND.search, list_error_lines(result.stderr_bytes)))
+        has_found_nothing = all(map(_NOTHING_FOUND.search, command.errors))
         is_answer = usage.get_reads(result) and has_found_nothing
         if result.failed and not is_answer and not usage.has_read_status_or_error(command):
             yield Finding(
@@ -235,9 +238,9 @@ def _check_without_assertion(
             )
 
 
-def _quote_error(command: Command, errors: list[str]) -> str:
+def _quote_error(command: Command) -> str:
     """Return the first line of an error, or less if the command may have printed a secret."""
-    error = redact("\n".join(errors)).partition("\n")[0]
+    error = redact("\n".join(command.errors)).partition("\n")[0]
     if not may_print_secret(command.line):
         return f'"{sanitize(error, _MAX_ERROR_LENGTH)}"'
     match = _NOTHING_FOUND.search(error)
@@ -248,15 +251,8 @@ def _list_notes(observation: Observation, run: Run, attempt: GateAttempt) -> Ite
     """Yield what the reader of a test's PASS should know."""
     usage = observation.usage
     for command in usage.commands:
-        errors = list_error_lines(command.result.stderr_bytes)
-        has_read_nothing = usage.get_reads(command.result) and not command.has_output
         if command.denial:
             yield f'the command at {command.location} reported "{command.denial}"'
-        elif errors and has_read_nothing and not usage.has_read_status_or_error(command):
-            yield (
-                f"the test read only the empty output of the command at {command.location}, "
-                f"which failed with {_quote_error(command, errors)}"
-            )
     tracer = observation.tracer
     if not (tracer.has_asserted or tracer.was_displaced or attempt.gate.attested):
         yield "the test reached no assertion"

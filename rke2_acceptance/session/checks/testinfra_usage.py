@@ -10,8 +10,8 @@ import re
 import shlex
 import sys
 from contextlib import contextmanager
-from dataclasses import dataclass, field, replace
-from functools import partial, wraps
+from dataclasses import dataclass, field
+from functools import cached_property, partial, wraps
 from pathlib import Path
 from types import MethodType
 from typing import TYPE_CHECKING, Any, Final
@@ -21,13 +21,12 @@ import pytest
 from rke2_acceptance.cluster.queries.findings import Finding, Fix
 from rke2_acceptance.common.findings.verdicts import INTERNAL_PACKAGES, InconclusiveError
 from rke2_acceptance.procedures.gates.sources import format_location
-from rke2_acceptance.session.checks.assertion_tracing import AssertionTracer, find_assertion
-from rke2_acceptance.session.checks.output_flow import OutputFlow, follow_call, follow_fixture
+from rke2_acceptance.session.checks.assertion_tracing import find_assertion
 
 if TYPE_CHECKING:
     import ast
-    from collections.abc import Callable, Iterator, Sequence
-    from types import CodeType, FrameType
+    from collections.abc import Callable, Iterator
+    from types import FrameType
 
     from testinfra.backend.base import CommandResult
 
@@ -59,6 +58,17 @@ _STARTUP_WARNING: Final = re.compile(
     r"(?i:could not (chdir|change directory) to )|sudo: |shell-init: "
     r"|\S*sh: \S*(bashrc|profile): "
 )
+# Programs print these beside a good answer: kubectl, its log, and curl's progress meter.
+_REMARK: Final = re.compile(
+    r"No resources found|Defaulted container |Defaulting container |Found \d+ pods"
+    r"|(?i:([\w.-]+: )?warning: )|[IW]\d{4} \d\d:"
+    r"|\s*(% Total |Dload +Upload |\d+ +[\d.]+[kMG]? +\d+ +[\d.]+[kMG]? +\d+ )"
+)
+_FAILURE: Final = re.compile(
+    r"(?i)\b(error|fatal|fail(ed|ure)|cannot|can't|could not|couldn't|unable|no such|not found"
+    r"|(is|not) a directory|refused|timed out|invalid|unknown|unrecognized)\b|^curl: \("
+)
+_PIPE: Final = re.compile(r"(?<!\|)\|(?!\|)")
 # A line with a pipeline, a list or a substitution has only the exit status of its last command.
 _COMMAND_SEPARATOR: Final = re.compile(r"[|;\n`]|\$\(")
 
@@ -71,20 +81,35 @@ class Command:
         line: The command line, without the prefix that `host.sudo()` adds.
         result: What testinfra has returned.
         location: The file and line that ran it. Messages omit the command, which may be secret.
-        denial: The words of its error that say that access was denied, if there are any.
-        flow: Where its output goes, if it was denied before the first assertion.
     """
 
     line: str
     result: CommandResult
     location: str
-    denial: str
-    flow: OutputFlow | None = None
+
+    @cached_property
+    def denial(self) -> str:
+        """Return the words of its error that say that access was denied, if there are any."""
+        return _find_denial(self.result.stderr_bytes)
+
+    @cached_property
+    def errors(self) -> list[str]:
+        """Return the lines of its error if it, or a command in its pipeline, has failed."""
+        lines = [line for line in _list_stderr(self.result.stderr_bytes) if not _REMARK.match(line)]
+        if self.result.failed:
+            return lines
+        # A pipeline has the status of its last command, so only the words can show a failure.
+        return list(filter(_FAILURE.search, lines)) if _PIPE.search(self.line) else []
+
+    @property
+    def has_answered(self) -> bool:
+        """Return whether it has output, and its exit status vouches for all of it."""
+        return self.has_output and self.result.succeeded and not _discards_status(self.line)
 
     @property
     def has_output(self) -> bool:
-        """Return whether it printed more than the 0 of `wc -l` or `grep -c` without input."""
-        return self.result.stdout_bytes.strip() not in {b"", b"0"}
+        """Return whether it printed more than `wc -l` or `journalctl` does without input."""
+        return self.result.stdout_bytes.strip() not in {b"", b"0", b"-- No entries --"}
 
     def repeats(self, earlier: Command) -> bool:
         """Return whether this is the same command on the same host, perhaps with sudo."""
@@ -104,17 +129,8 @@ class ObjectAssertion:
 
 @dataclass
 class Usage:
-    """What a test or a fixture has done with testinfra.
+    """What a test or a fixture has done with testinfra."""
 
-    Attributes:
-        tracer: Follows the function's assertions. A teardown has none.
-        code: The function's code.
-        answering_hosts: The hosts that answered it before its first assertion ended.
-    """
-
-    tracer: AssertionTracer | None = None
-    code: CodeType | None = None
-    answering_hosts: set[str] = field(default_factory=set)
     commands: list[Command] = field(default_factory=list)
     assertions: list[ObjectAssertion] = field(default_factory=list)
     # The objects are not hashable. Keeping them here prevents the reuse of their ids.
@@ -130,6 +146,10 @@ class Usage:
         _, names = self._reads.get(id(value), (value, set[str]()))
         return names
 
+    def has_read_output(self, command: Command) -> bool:
+        """Return whether the user's code has read what the command printed."""
+        return not self.get_reads(command.result).isdisjoint({"stdout", "stdout_bytes"})
+
     def has_read_status_or_error(self, command: Command) -> bool:
         """Return whether the user's code has looked at how the command ended."""
         # A test may copy a result, or run a command once for its status and again for its output.
@@ -138,39 +158,24 @@ class Usage:
             for value, names in self._reads.values()
         )
 
-    def has_other_evidence(self, command: Command) -> bool:
-        """Return whether the assertions can rest on another answer than this denied command's."""
-        if command.flow is None or command.flow.is_asserted:
-            return False
-        return command.result.backend.hostname in self.answering_hosts
-
     def list_misleading_assertions(self) -> list[ObjectAssertion]:
         """Return the assertions of objects of which the user's code has read nothing."""
         return [assertion for assertion in self.assertions if not self.get_reads(assertion.value)]
 
-    def include(
-        self,
-        fixture: Usage,
-        *,
-        only_read_commands: bool,
-        name: str = "",
-        later_fixtures: Sequence[tuple[str, CodeType | None]] = (),
-    ) -> None:
-        """Add what the test's fixture of this name, or its teardown, has done."""
-        readers = [*later_fixtures, ("", self.code)]
+    def include(self, fixture: Usage, *, only_read_commands: bool) -> None:
+        """Add what one of the test's fixtures, or its teardown, has done."""
         for value, names in fixture._reads.values():
             self.record_read(value, *names)
         self.assertions += fixture.assertions
         for command in fixture.commands:
             if self.get_reads(command.result) or not only_read_commands:
-                flow = command.flow and follow_fixture(command.flow, name, readers)
-                self.commands.append(replace(command, flow=flow))
+                self.commands.append(command)
 
 
 _recordings: list[tuple[Usage, RemoteClient]] = []
 """The running test and fixtures, innermost last. All threads record into the last one."""
-_denials: dict[int, tuple[Command, Usage]] = {}
-"""Each denied command and who ran it, by the id of its result, which a helper may have cached."""
+_failures: dict[int, tuple[Command, Usage]] = {}
+"""Each command with an error and who ran it, by the id of its result, which a helper may cache."""
 
 
 @contextmanager
@@ -181,11 +186,8 @@ def record_usage(usage: Usage, client: RemoteClient) -> Iterator[None]:
     from testinfra.modules.addr import _AddrPort
     from testinfra.modules.base import Module
 
-    from rke2_acceptance.cluster.transport.backend import BastionBackend
-
     # These patches stay, because a fixture may keep a bound method for its tests.
     if "__getattribute__" not in vars(Host):
-        BastionBackend.on_result = _record_answer
         Host.run = _wrap_run(Host.run)
         Host.__getattribute__ = _get_attribute
         for kind in (CommandResult, Module, _AddrPort):
@@ -196,13 +198,6 @@ def record_usage(usage: Usage, client: RemoteClient) -> Iterator[None]:
         yield
     finally:
         _recordings.pop()
-
-
-def _record_answer(host: str, stderr: bytes) -> None:
-    """Record that a host has answered, if the first assertion can rest on that."""
-    for usage, _ in _recordings[-1:]:
-        if usage.tracer and not usage.tracer.is_past_first_assertion and not _find_denial(stderr):
-            usage.answering_hosts.add(host)
 
 
 def _wrap_run(original: Callable[..., CommandResult]) -> Callable[..., CommandResult]:
@@ -222,10 +217,7 @@ def _wrap_run(original: Callable[..., CommandResult]) -> Callable[..., CommandRe
             caller = caller.f_back
         for usage, _ in _recordings[-1:]:
             line = host.backend.quote(command, *args)
-            recorded = Command(line, result, _locate(caller), _find_denial(result.stderr_bytes))
-            if recorded.denial and usage.tracer and usage.tracer.may_precede_assertions:
-                recorded.flow = follow_call(caller, usage.code)
-            _record_command(usage, recorded)
+            _record_command(usage, Command(line, result, _locate(caller)))
             if method:
                 _record_implicit_reads(usage, method, line, result)
         return result
@@ -234,24 +226,24 @@ def _wrap_run(original: Callable[..., CommandResult]) -> Callable[..., CommandRe
 
 
 def _record_command(usage: Usage, command: Command) -> None:
-    """Record a command if it did not succeed, and forget a denial that it has overcome."""
-    for earlier in usage.commands:
-        # A test may try again with sudo when it gets no output.
-        if earlier.denial and not command.denial and command.repeats(earlier):
+    """Record a command if it did not succeed, and forget an error that it has overcome."""
+    # A test may poll, or try again with sudo, when it gets no output.
+    for earlier in () if command.denial else usage.commands:
+        if (earlier.denial or (earlier.errors and not command.errors)) and command.repeats(earlier):
             usage.record_read(earlier.result, "stderr")
-    if command.result.failed or command.denial:
+    if command.result.failed or command.denial or command.errors:
         usage.commands.append(command)
-    if command.denial:
-        _denials[id(command.result)] = (command, usage)
+    if command.denial or command.errors:
+        _failures[id(command.result)] = (command, usage)
 
 
-def _record_cached_denial(usage: Usage, value: object) -> None:
-    """Record the denied command whose result is being read, unless its caller has noticed."""
-    if id(value) not in _denials or usage.get_reads(value):
+def _record_cached_failure(usage: Usage, value: object) -> None:
+    """Record the failed command whose result is being read, unless its caller has noticed."""
+    if id(value) not in _failures or usage.get_reads(value):
         return
-    command, origin = _denials[id(value)]
+    command, origin = _failures[id(value)]
     if origin is not usage and not origin.has_read_status_or_error(command):
-        usage.commands.append(replace(command, flow=None))
+        usage.commands.append(command)
 
 
 def _record_implicit_reads(
@@ -260,7 +252,8 @@ def _record_implicit_reads(
     """Record what `check_output` or `run_expect` reads on behalf of the test."""
     if method.f_code.co_name not in {"check_output", "run_expect"}:
         return
-    usage.record_read(result, "stdout")
+    name = method.f_code.co_name
+    usage.record_read(result, "stdout" if name == "check_output" else name)
     expected = method.f_locals.get("expected", [0])
     # A denial goes unnoticed if both success and failure are accepted, or if a pipe hides it.
     hides_failure = result.rc in expected and (result.failed or _discards_status(line))
@@ -273,7 +266,7 @@ def _discards_status(line: str) -> bool:
     return bool(_COMMAND_SEPARATOR.search(line)) and "$?" not in line
 
 
-def list_error_lines(stderr: bytes) -> list[str]:
+def _list_stderr(stderr: bytes) -> list[str]:
     """Return the lines that the command itself wrote to its standard error."""
     lines = stderr.decode(errors="replace").splitlines()
     return [line for line in lines if line.strip() and not _STARTUP_WARNING.match(line)]
@@ -281,7 +274,7 @@ def list_error_lines(stderr: bytes) -> list[str]:
 
 def _find_denial(stderr: bytes) -> str:
     """Return the words with which the command was denied access, or an empty string."""
-    for line in list_error_lines(stderr):
+    for line in _list_stderr(stderr):
         if match := _DENIAL.search(line):
             return match[0].lower()
     return ""
@@ -294,7 +287,7 @@ def _get_attribute(owner: object, name: str) -> object:
     if not _recordings or name.startswith("__") or _is_internal(frame):
         return object.__getattribute__(owner, name)
     for usage, _ in _recordings[-1:]:
-        _record_cached_denial(usage, owner)
+        _record_cached_failure(usage, owner)
         usage.record_read(owner, name)
         for assertion in usage.assertions:
             # Each `host.file(path)` is a new object for the same file.

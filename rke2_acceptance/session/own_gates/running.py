@@ -12,13 +12,14 @@ from rke2_acceptance.cluster.queries.context import WARNINGS
 from rke2_acceptance.cluster.queries.findings import (
     Finding,
     Fix,
+    add_alternative,
     format_findings,
     split_into_findings,
 )
 from rke2_acceptance.cluster.queries.milestones import LOCKING, RUNNING_TEST, SETTLED
 from rke2_acceptance.cluster.transport.errors import do_nothing
 from rke2_acceptance.common.findings.verdicts import CheckFailedError, InconclusiveError, Verdict
-from rke2_acceptance.common.messages.text import join_lines
+from rke2_acceptance.common.messages.text import join_abbreviated, join_lines
 from rke2_acceptance.drills.locks import DrillRefusedError
 from rke2_acceptance.records.applylog.declarations import DIGEST_FACT
 from rke2_acceptance.records.applylog.escaping import to_single_line
@@ -35,9 +36,9 @@ from rke2_acceptance.session.interrupt_hooks import get_run
 from rke2_acceptance.session.marks import get_gate_key, get_gate_or_check
 from rke2_acceptance.session.outcomes import NotRunError, RunInterruptedError, SkippedError
 from rke2_acceptance.session.output.sanitize import sanitize_output
-from rke2_acceptance.session.own_gates import inspection
+from rke2_acceptance.session.own_gates import halves, inspection
 from rke2_acceptance.session.own_gates.unmarked_drills import UnmarkedDrillGuard
-from rke2_acceptance.session.state import RUN
+from rke2_acceptance.session.state import RUN, SIGNAL_HANDLER
 
 if TYPE_CHECKING:
     from collections.abc import Generator
@@ -47,9 +48,9 @@ if TYPE_CHECKING:
 
 _UNWRITABLE_LOG_MESSAGE: Final = "the apply log cannot be written, so the drill was not started"
 _STARTED_DRILL: Final[pytest.StashKey[GateAttempt]] = pytest.StashKey()
-ADMIT_AS_DRILL: Final[pytest.StashKey[partial[None]]] = pytest.StashKey()
-"""Applies a drill's admission to a running test without the marker. It takes the gate."""
 _UNMARKED_GUARD: Final[pytest.StashKey[UnmarkedDrillGuard]] = pytest.StashKey()
+_FIRST_HALF: Final[pytest.StashKey[tuple[pytest.Item, list[str]]]] = pytest.StashKey()
+"""The latest drill that has passed with nodes left stopped for a later one, and their names."""
 _MAX_WARNING_LENGTH: Final = 600
 
 
@@ -92,30 +93,8 @@ def pytest_runtest_setup(item: pytest.Item) -> None:
     if attempt.drill_admitted and gate.is_user_code:
         _start_drill(item, run, attempt)
     elif not attempt.drill_admitted:
-        is_authorized = _may_become_drill(item, run, attempt)
-        start = partial(_start_unmarked_drill, item, run, attempt) if is_authorized else None
-        item.stash[_UNMARKED_GUARD] = UnmarkedDrillGuard(run, attempt, start)
+        item.stash[_UNMARKED_GUARD] = UnmarkedDrillGuard(run, attempt)
         run.client.on_send = item.stash[_UNMARKED_GUARD].check_requests
-
-
-def _may_become_drill(item: pytest.Item, run: Run, attempt: GateAttempt) -> bool:
-    """Return whether `--authorize` covers a test without the marker."""
-    gate = attempt.gate
-    if not (run.drills.authorized_by and gate.is_user_code and ADMIT_AS_DRILL in item.stash):
-        return False
-    return not item.config.option.scope or run.drills.is_in_scope(gate)
-
-
-def _start_unmarked_drill(item: pytest.Item, run: Run, attempt: GateAttempt) -> None:
-    """Admit a running test as a plain drill and start it, or raise `NotRunError`."""
-    gate = replace(attempt.gate, drill=True, needs_authorization=True, reads="")
-    attempt.results += run.client.pop_evidence()
-    run.drills.scope |= {gate.id}
-    with run.drills.lab_log.exclude():
-        item.stash[ADMIT_AS_DRILL](gate)
-        _start_drill(item, run, attempt)
-    attempt.gate = gate
-    attempt.drill_admitted = True
 
 
 @pytest.hookimpl(wrapper=True)
@@ -144,7 +123,7 @@ def _guard_shared_teardown(request: pytest.FixtureRequest, patch: pytest.MonkeyP
         patch.setattr(run.client, "on_send", do_nothing)
     elif run.client.on_send is do_nothing:
         attempt = replace(run.current, not_run=None)
-        guard = UnmarkedDrillGuard(run, attempt, None, is_in_teardown=True)
+        guard = UnmarkedDrillGuard(run, attempt, is_in_teardown=True)
         patch.setattr(run.client, "on_send", guard.check_requests)
 
 
@@ -163,15 +142,13 @@ def pytest_runtest_setup_refusal(item: pytest.Item) -> Generator[None]:
 def pytest_runtest_call(item: pytest.Item) -> Generator[None]:
     """Keep a drill from passing after a refusal, without a fault, or with one left."""
     run = get_run(item)
+    activity = run.drill_activity if run else None
     try:
         yield
     except Exception:
-        activity = run.drill_activity if run else None
         # A test that has caught the refusal usually fails next, because nothing has stopped.
         if activity is None or activity.refusal is None or activity.may_have_left_changes:
             raise
-    # A test without the marker may have become a drill in the meantime.
-    activity = run.drill_activity if run else None
     if activity and activity.refusal:
         raise activity.refusal
     if activity is None or activity.context is None:
@@ -240,7 +217,12 @@ def _wait_for_servers(item: pytest.Item, run: Run, activity: DrillActivity) -> N
     try:
         with activity.lab_log.exclude():
             activity.guard.wait_for_servers(on_wait)
-    except (CheckFailedError, InconclusiveError, RunInterruptedError) as error:
+    except (CheckFailedError, InconclusiveError, RunInterruptedError) as raised:
+        error = raised
+        if isinstance(raised, CheckFailedError) and activity.guard.left_stopped:
+            *findings, last = split_into_findings(raised)
+            last = add_alternative(last, halves.format_advice(item, run))
+            error = CheckFailedError(format_findings([*findings, last]))
         item.stash[LATE_ERROR] = error
         # This is a result of the drill. As an error of its teardown, it could never be a FAIL.
         earlier = attempt.errors.get("call")
@@ -289,6 +271,12 @@ def _start_drill(item: pytest.Item, run: Run, attempt: GateAttempt) -> None:
     lines = run.ledger.read().lines
     guard.awaited = find_awaited_parts(lines)
     guard.lost_earlier = find_lost_nodes(lines, attempt.gate.id) if is_repeat else ()
+    if is_repeat:
+        own_lines = (line for line in lines if line.fields.get("gate") == attempt.gate.id)
+        guard.resume_stops(find_awaited_parts(own_lines).keys() - guard.lost_earlier)
+    later_ids = halves.list_later_drill_ids(item, run)
+    guard.has_later_host = attempt.gate.id in later_ids
+    guard.has_later_drill = bool(later_ids - {attempt.gate.id})
     # Unlike `log_step`, this does not count as a change that the test has made.
     guard.log = partial(
         run.write_log, LineKind.STEP, step="check the nodes", gate=attempt.gate.id, state="done"
@@ -336,8 +324,38 @@ def finish_drill(item: pytest.Item, run: Run) -> None:
         return
     if outcome["state"] == "done":
         _clear_latch(item, run)
+    if attempt.key in passed:
+        item.config.stash[_FIRST_HALF] = (item, activity.guard.left_stopped)
     if all(key in passed for other, _, key in run.selected if other.id == gate.id):
         run.log_step(SETTLED, gate=gate.id, state="done")
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_sessionfinish(session: pytest.Session) -> Generator[None]:
+    """Raise a drill's alarm again if the drill that was to start its nodes has not run."""
+    stash = session.config.stash
+    item, names = stash.get(_FIRST_HALF, (None, []))
+    if item and names:
+        with stash[SIGNAL_HANDLER].defer_signals("setting the latch"):
+            _raise_alarm_again(item, stash[RUN], names)
+    return (yield)
+
+
+def _raise_alarm_again(item: pytest.Item, run: Run, names: list[str]) -> None:
+    """Set the latch for a drill that has passed, unless a later drill has left its own."""
+    if not run.log_error and run.ledger.read().alarms.by_key:
+        return
+    attempt, key = item.stash[_STARTED_DRILL], get_logged_key(item)
+    run.add_note(
+        f"{key} has left {join_abbreviated(names)} stopped, and no later drill has started "
+        f"anything; {halves.format_advice(item, run)}"
+    )
+    for state in ("sending", "failed"):
+        run.log_step(RUNNING_TEST, gate=attempt.gate.id, host=_get_host(attempt), state=state)
+    try:
+        run.drills.locks.set_drill_latch(key, run.ledger.run)
+    except InconclusiveError as error:
+        run.add_note(f"the latch was not set: {error}")
 
 
 def _was_skipped(attempt: GateAttempt) -> bool:

@@ -114,9 +114,9 @@ WAYS = {
     ),
 }
 for command, target, with_engine, plain in [
-    (ways.STOP, SECOND, "-- RRRR RRRRR RR ---", "-- Rwww Rwwww ww ---"),
-    (ways.KILLALL, SECOND, "-R RRRR RRRRR RR --w", "-R Rwww Rwwww ww --w"),
-    (ways.REBOOT, SECOND, "R- RRRR RRRRR RR ---", "w- Rwww Rwwww ww ---"),
+    (ways.STOP, SECOND, "-- RRRR RRRRR RR ---", "-- RwRw RRRRw Rw ---"),
+    (ways.KILLALL, SECOND, "-R RRRR RRRRR RR --w", "-R RwRw RRRRw Rw --w"),
+    (ways.REBOOT, SECOND, "R- RRRR RRRRR RR ---", "w- RwRw RRRRw Rw ---"),
     (ways.DRAIN, SECOND, "-- ---- ----- R- wR-", "-- ---- ----- w- ww-"),
     (ways.KILLALL, AGENT, "-- ---- -RRRR RR wRw", "-- ---- -wwww ww www"),
 ]:

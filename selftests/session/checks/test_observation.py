@@ -24,6 +24,7 @@ def is_up(host):
     return host.service('rke2-server').is_running
 """
 DENIED = ("UNKNOWN", 'the error "permission denied"')
+EMPTY = ("UNKNOWN", "only the empty output")
 IGNORED = ("UNKNOWN", "exited with status", "reached no assertion")
 # Each mistake is followed by the nearest tests that are sound.
 CASES = [
@@ -50,30 +51,44 @@ CASES = [
     ("assert 'denied' in host.run(READ + ' 2>&1').stdout", "PASS"),
     ("host.run_expect([1], READ)", "PASS"),
     ("assert not must_fail(host.run(READ)).stdout", "PASS"),
-    ("assert host.run('echo partial; ' + READ).stdout", "PASS"),
+    ("assert host.run('echo partial; ' + READ).stdout", *DENIED),
+    ("assert host.run('echo partial; ' + READ + ' 2>&1').stdout", "PASS"),
     ("assert host.run(READ).stdout or host.run('sudo -n ' + READ).stdout", "PASS"),
     ("if not host.run(READ).stdout:\n  with host.sudo(): assert host.run(READ).stdout", "PASS"),
     ("assert not host.run('echo Could not chdir to /a: Permission denied >&2').stdout", "PASS"),
     ("host.run('test -f /etc/licence')", *IGNORED),
     ("host.run('cat /etc/licence')", *IGNORED),
-    ("for line in host.run('cat /etc/licence').stdout.split():\n  assert line", "PASS"),
-    ("print(host.run('echo broken >&2; cat /etc/licence').stdout)", *IGNORED),
+    ("for line in host.run('cat /etc/licence').stdout.split():\n  assert line", *EMPTY),
+    ("print(host.run('echo broken >&2; cat /etc/licence').stdout)", *EMPTY, '"broken"'),
+    ("assert not host.run_test('cat /etc/licence').stdout_bytes", *EMPTY),
+    ("assert not host.check_output('cat /etc/licence | sort')", *EMPTY),
+    ("assert host.check_output('cat /etc/licence | wc -l') == '0'", *EMPTY),
+    ("if not host.run('cat /etc/licence').stdout: pytest.skip('nothing to check')", *EMPTY),
+    ("assert host.run('cat /etc/licence').stdout", "FAIL"),
+    ("assert not host.run('cat /etc/licence 2>/dev/null').stdout", "PASS"),
+    ("result = host.run('cat /etc/licence'); assert result.rc and not result.stdout", "PASS"),
+    ("host.run_expect([0, 1], 'cat /etc/licence')", "PASS"),
+    ("host.check_output('cat /etc/licence || true')", "PASS"),
+    ("assert not host.check_output('echo DONE >&2; true | sort')", "PASS"),
+    (
+        "while not host.run('cat /tmp/late').stdout:\n  host.check_output('echo a > /tmp/late')",
+        "PASS",
+    ),
     ("print(host.run('echo No resources found in a namespace. >&2; false').stdout)", "PASS"),
-    ("text = read(host)\n assert is_up(host), text", "PASS"),
-    ("text = read(host)\n assert host.file('/etc/hosts').mode, text", "PASS"),
-    ("up = is_up(host)\n text = read(host)\n assert up, text", "PASS"),
-    ("text = read(host)\n assert not is_up(host), text", "FAIL"),
-    ("host.run(READ)\n host.check_output('true')", "PASS"),
-    ("text = read(host) or host.run('echo a').stdout\n assert text", "PASS"),
-    ("text = read(host)\n if not text: text = host.run('echo a').stdout\n assert text", "PASS"),
+    ("assert not host.run('echo Warning: v1 is deprecated >&2; false').stdout", "PASS"),
+    ("assert not host.run('echo Found 6 pods, using pod/a >&2; false').stdout", "PASS"),
+    ("assert not host.run('echo Defaulted container a out of a, b >&2; false').stdout", "PASS"),
+    ("text = read(host)\n assert is_up(host), text", *DENIED),
+    ("text = host.run(READ + ' 2>&1').stdout\n assert is_up(host), text", "PASS"),
+    ("text = host.run(READ + ' 2>&1').stdout\n assert not is_up(host), text", "FAIL"),
+    ("host.run(READ)\n host.check_output('true')", *DENIED),
+    ("text = read(host) or host.run('echo a').stdout\n assert text", *DENIED),
     ("text = read(host) or READ\n assert 'zzz' not in text\n assert is_up(host)", *DENIED),
     ("assert is_up(host)\n text = read(host) or READ\n assert 'zzz' not in text", *DENIED),
     ("text = read(host)\n words = text.split()\n assert is_up(host)\n assert not words", *DENIED),
     ("is_up(host)\n result = host.run(READ)\n assert 'zzz' not in result.stdout", *DENIED),
     ("for word in read(host).split():\n  assert word\n assert is_up(host)", *DENIED),
     ("is_up(host)\n if not read(host): pytest.skip('nothing to check')", *DENIED),
-    ("text = read(host)\n if not is_up(host): pytest.fail(text)", "PASS"),
-    ("text = read(host)\n if is_up(host): pytest.fail(text)", "FAIL"),
     ("if is_up(host) and 'zzz' in read(host): pytest.fail('found')", *DENIED),
     ("host.run('test -f /etc/hosts')", "PASS"),
     ("for line in host.run('grep zzz /etc/hosts').stdout.split():\n  assert not line", "PASS"),
@@ -84,8 +99,8 @@ CASES = [
     ("host.run('false'); subprocess.run(['true'], check=True)", "PASS"),
     ("host.run('false'); unittest.TestCase().assertEqual(1, 1)", "PASS"),
     ("host.run('false')\n with pytest.raises(KeyError): {}['a']", "PASS"),
-    ("if host.run('cat /etc/licence').stdout: pytest.fail('it exists')", "PASS"),
-    ("if host.run('cat /etc/licence').stdout:\n  raise AssertionError", "PASS"),
+    ("if host.run('grep zzz /etc/hosts').stdout: pytest.fail('it exists')", "PASS"),
+    ("if host.run('grep zzz /etc/hosts').stdout:\n  raise AssertionError", "PASS"),
     (
         "host.run('false'); ThreadPoolExecutor().submit(must_fail, host.run('false')).result()",
         "PASS",
@@ -122,6 +137,7 @@ def test_mistakes_are_unknown_and_the_nearest_sound_tests_pass(folder):
         "passwd: You may not view or modify password information for root.",
         "An error occurred (AccessDenied) when calling the ListObjectsV2 operation",
         "sshd: no hostkeys available -- exiting.",
+        "Warning: some journal files were not opened due to insufficient permissions.",
         "curl: (22) The requested URL returned error: 403",
     ],
 )
@@ -189,13 +205,13 @@ def test_loop(never_verified): print()
 def test_unknown_output(results): assert "zzz" not in results[0].stdout
 def test_unknown_first(text): assert "zzz" not in text
 def test_unknown_cached(text): assert "zzz" not in text
-def test_context(host, text): assert host.file("/etc/hosts").exists, text
+def test_unknown_context(host, text): assert host.file("/etc/hosts").exists, text
 def test_unknown_beside(host, text): assert host.file("/etc/hosts").exists and not text
 def test_unknown_derived(host, words): assert host.file("/etc/hosts").exists and not words
-def test_derived_context(host, words): assert host.file("/etc/hosts").exists, words
+def test_unknown_derived_context(host, words): assert host.file("/etc/hosts").exists, words
 def test_unknown_late_answer(text, verified_later): assert text or READ
-def test_mistyped(host): assert "zzz" not in host.run("cat /etc/host").stdout
-def test_key(host): assert not host.run("echo blue horse >&2; cat /etc/tls.key").stdout
+def test_unknown_mistyped(host): assert "zzz" not in host.run("cat /etc/host").stdout
+def test_unknown_key(host): assert not host.run("echo blue horse >&2; cat /etc/tls.key").stdout
 def test_no_match(host): assert not host.run("grep zzz /etc/hosts").stdout
 def test_unknown_empty(never_verified): pass
 
@@ -219,10 +235,8 @@ def test_what_a_fixture_does_counts_for_each_of_its_tests(folder):
         assert verdict == ("UNKNOWN" if "unknown" in name else "PASS"), folder.outcomes[name]
     assert "test_loop: the test reached no assertion" in output
     assert "test_status: the command at" in output
-    assert "test_context: the command at" in output
-    assert 'which failed with "cat: /etc/host: No such file or directory"' in output
-    assert output.count("only the empty output") == 2
-    assert "blue horse" not in output
+    assert 'which failed with "cat: /etc/host: No such file or directory"' in str(folder.outcomes)
+    assert "blue horse" not in output + str(folder.outcomes)
     assert output.count("reached no assertion") == 1
 
 

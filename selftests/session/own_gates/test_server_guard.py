@@ -32,6 +32,7 @@ class FakeServers:
         self.deleted = set()
         self.cordoned = frozenset()
         self.boot_id = "old"
+        self.unit = Mock(active="inactive")
 
     def states(self, agents):
         return {node: self._get_state(node) for node in (FIRST, SECOND, THIRD, *agents)}
@@ -52,6 +53,7 @@ class FakeServers:
         self.guard.measure_before_test()
 
     def stop(self, *nodes):
+        self.guard.has_later_drill = True
         self.guard.measure_before_test()
         for node in nodes:
             self.send(node, "KILLALL")
@@ -74,6 +76,7 @@ class FakeServers:
 def servers(monkeypatch):
     servers = FakeServers()
     monkeypatch.setattr(server_guard, "Servers", lambda *_: servers)
+    monkeypatch.setattr(server_guard, "Units", lambda *_: Mock(rke2=lambda _node: servers.unit))
     monkeypatch.setattr(servers.guard, "_read_boot_id", lambda _node: servers.boot_id)
     monkeypatch.setattr(servers.guard, "_check_obstacles", Mock())
     return servers
@@ -105,12 +108,13 @@ def test_other_stops_on_a_degraded_cluster_only_warn(servers, down, targets):
 
 
 def test_a_total_outage_goes_through_every_host_and_a_late_start_is_awaited(servers):
+    servers.guard.has_later_drill = True
     for node in (FIRST, SECOND, THIRD):
         servers.guard.measure_before_test()
         servers.send(node, "KILLALL")
         servers.down.add(node)
         servers.guard.wait_for_servers(Mock())
-        assert f"on {node.name}: sudo systemctl start" in str(servers.guard.warnings)
+        assert f"has left {node.name} stopped" in str(servers.guard.warnings)
     for node in (FIRST, SECOND, THIRD):
         servers.send(node, "START")
     servers.down = {FIRST}
@@ -131,6 +135,7 @@ def test_a_server_that_is_not_meant_to_stay_stopped_must_return(servers, effects
 def test_a_later_drill_waits_for_the_servers_once_it_has_started_a_quorum(servers):
     servers.stop(FIRST, SECOND, THIRD)
     servers.begin_next_drill()
+    servers.guard.has_later_drill = True
     servers.send(FIRST, "START")
     servers.guard.wait_for_servers(Mock())
     servers.begin_next_drill()
@@ -138,8 +143,56 @@ def test_a_later_drill_waits_for_the_servers_once_it_has_started_a_quorum(server
     with pytest.raises(CheckFailedError, match="rke-cp01 did not return"):
         servers.guard.wait_for_servers(Mock())
     servers.down = {THIRD}
+    servers.guard.has_later_host = True
     servers.guard.wait_for_servers(Mock())
     assert servers.guard.warnings[-1].startswith("an earlier drill has left rke-cp03 stopped")
+    servers.guard.has_later_host = False
+    with pytest.raises(CheckFailedError, match="an earlier drill has left rke-cp03 stopped"):
+        servers.guard.wait_for_servers(Mock())
+
+
+@pytest.mark.parametrize("has_later_host", [False, True])
+@pytest.mark.parametrize(
+    ("node", "effect", "advice"),
+    [
+        (FIRST, "STOP", "start --no-block rke2-server"),
+        (AGENT, "KILLALL", "start --no-block rke2-agent"),
+        (AGENT, "POWER_OFF", f"power {AGENT.name} on"),
+    ],
+)
+def test_the_last_drill_fails_for_a_node_that_it_leaves_stopped(
+    servers, node, effect, advice, has_later_host
+):
+    servers.guard.has_later_host = has_later_host
+    servers.guard.measure_before_test()
+    servers.send(node, effect)
+    servers.down = {node}
+    with pytest.raises(CheckFailedError, match=f"(?s)has left {node.name} stopped.*{advice}"):
+        servers.guard.wait_for_servers(Mock())
+    servers.down = set()
+    servers.guard.wait_for_servers(Mock())
+
+
+@pytest.mark.parametrize(("effect", "active"), [("STOP", "activating"), ("POWER_OFF", "inactive")])
+def test_a_node_that_was_started_unseen_is_awaited(servers, effect, active):
+    guard = servers.guard
+    limits = replace(guard.cluster.limits, peer_rejoin=60.0, vip_poll=0.001)
+    guard.cluster = replace(guard.cluster, limits=limits)
+    guard.measure_before_test()
+    servers.send(AGENT, effect)
+    servers.down, servers.unit.active = {AGENT}, active
+    guard.wait_for_servers(lambda *_: servers.down.clear())
+    assert guard.left_stopped == []
+
+
+@pytest.mark.parametrize("node", [FIRST, AGENT])
+def test_a_repeat_fails_while_the_node_that_it_had_left_stopped_is_down(servers, node):
+    servers.down = {node}
+    servers.guard.measure_before_test()
+    servers.guard.awaited = {node.name: frozenset({RKE2})}
+    servers.guard.resume_stops([node.name])
+    with pytest.raises(CheckFailedError, match=f"has left {node.name} stopped"):
+        servers.guard.wait_for_servers(Mock())
 
 
 def test_a_server_that_another_drill_has_stopped_is_already_down(servers):
@@ -227,6 +280,7 @@ def test_an_agent_that_goes_off_after_the_test_has_ended_gets_a_warning(servers,
     guard.measure_before_test()
     servers.send(AGENT, "POWER_OFF")
     servers.boot_id = boot_id
+    guard.has_later_drill = True
     guard.wait_for_servers(lambda *_: servers.down.add(AGENT))
     assert guard.warnings[0].startswith(f"the drill has left {AGENT.name} stopped")
     guard.add_note.assert_not_called()
@@ -235,12 +289,12 @@ def test_an_agent_that_goes_off_after_the_test_has_ended_gets_a_warning(servers,
 @pytest.mark.parametrize("effect", ["STOP", "KILLALL", "POWER_OFF"])
 def test_a_stopped_agent_is_awaited_only_once_a_later_run_starts_it(servers, effect):
     first = servers.guard
+    first.has_later_drill = True
     first.measure_before_test()
     servers.send(AGENT, effect)
     servers.down = {AGENT}
     first.wait_for_servers(Mock())
     assert f"has left {AGENT.name} stopped" in first.warnings[-1]
-    assert ("start --no-block rke2-agent" in first.warnings[-1]) is (effect != "POWER_OFF")
     second = server_guard.ServerGuard(first.cluster, Mock(), Mock(), awaited=first.awaited)
     second.measure_before_test()
     second.admit_commands({AGENT: [CommandEffect.START]})
@@ -375,13 +429,70 @@ faults:
 
 
 @pytest.mark.thorough
-def test_the_first_half_logs_the_obstacle_and_the_second_half_fails(repository):
+def test_a_server_that_cannot_rejoin_is_stopped_only_if_that_is_accepted(repository):
     repository.write(TWO_HALVES)
     (repository.path / "faults.yaml").write_text(WRONG_TOKEN)
-    repository.run("-m", "gate_two", "--authorize=Ana", "--scenario=faults.yaml", status=1)
+    options = ("-m", "gate_two", "--authorize=Ana", "--scenario=faults.yaml")
+    assert "--accept='next.rejoin=server-2: REASON'" in repository.run(*options, status=1)
+    assert list(repository.verdicts.values()) == ["BLOCKED", "BLOCKED"]
+    repository.run(*options, "--accept=next.rejoin=server-2: it is replaced", status=1)
     assert list(repository.verdicts.values()) == ["PASS", "FAIL"]
     logs = [path.read_text() for path in repository.path.rglob("*.jsonl")]
     assert any("its token is not the cluster's" in log for log in logs)
+
+
+REPAIR = """
+phase("fix", "A typo is removed")
+
+@pytest.mark.drill
+@gate("fix.1", on="server-2")
+def test_repair(host):
+    host.check_output("sudo systemctl stop rke2-server")
+    host.check_output("sudo rm /etc/rancher/rke2/config.yaml.d/50-local.yaml")
+    host.check_output("sudo systemctl start --no-block rke2-server")
+"""
+
+
+@pytest.mark.thorough
+def test_a_drill_that_repairs_the_obstacle_passes_with_the_printed_acceptance(repository):
+    repository.write(REPAIR)
+    scenario = "name: typo\nfaults: [config-drop-in: {node: server-2, text: 'a: [b'}]"
+    (repository.path / "faults.yaml").write_text(scenario)
+    options = ("--gate=fix.1", "--authorize=Ana", "--scenario=faults.yaml")
+    acceptance = "next.configuration=server-2: REASON"
+    assert f"--accept='{acceptance}'" in repository.run(*options, status=1)
+    repository.run(*options, f"--accept={acceptance.replace('REASON', 'the drill repairs it')}")
+
+
+@pytest.mark.thorough
+def test_the_first_half_fails_alone_and_passes_with_the_printed_command(repository):
+    repository.write(TWO_HALVES)
+    output = repository.run("--gate=two.1", "--authorize=Ana", status=1)
+    assert repository.verdicts == {"two.1[server-2]": "FAIL"}
+    assert "UNDO NOT CONFIRMED" in output
+    assert "--gate=two.1,two.2 --authorize=NAME" in output
+    repository.run("--gate=two.1,two.2", "--authorize=Ana")
+
+
+@pytest.mark.thorough
+def test_the_latch_is_set_if_the_second_half_is_skipped(repository):
+    source = """
+        @pytest.mark.drill
+        def test_stop(get_host):
+            get_host("agent-1").check_output("sudo systemctl stop rke2-agent")
+
+        @pytest.mark.drill
+        @pytest.mark.skip(reason="not today")
+        def test_start(get_host):
+            get_host("agent-1").check_output("sudo systemctl start rke2-agent")
+    """
+    repository.write(source)
+    options = ("runbook/test_a.py", "-m", "drill", "--authorize=Ana")
+    output = repository.run(*options, "--allow-skips", status=1)
+    assert "has left agent-1 stopped, and no later drill has started" in output
+    assert "--clear-latch" in output
+    repository.write(source.replace('@pytest.mark.skip(reason="not today")', ""))
+    repository.run(*options)
 
 
 @pytest.mark.thorough

@@ -1,4 +1,4 @@
-"""A test without the marker `drill` takes no node down unless the run is authorized."""
+"""A test without the marker `drill` never stops, drains or cordons a node."""
 
 from datetime import UTC, datetime
 from unittest.mock import Mock
@@ -8,15 +8,15 @@ import pytest
 from rke2_acceptance.cluster.queries.requests import HostCommand
 from rke2_acceptance.common.findings.verdicts import InconclusiveError, Verdict
 from rke2_acceptance.drills.disruptive_commands import list_root_effects
-from rke2_acceptance.session.outcomes import GateAttempt, NotRunError
+from rke2_acceptance.session.outcomes import GateAttempt
 from rke2_acceptance.session.own_gates.unmarked_drills import UnmarkedDrillGuard
 from selftests.drills.refusals.harness import TARGET, runbook_cluster
 
 
 @pytest.fixture
 def guard():
-    run = Mock(cluster=runbook_cluster(), drill_activity=None, notes=[])
-    return UnmarkedDrillGuard(run, GateAttempt(Mock(), None, "own.1", datetime.now(UTC)), None)
+    run = Mock(cluster=runbook_cluster(), notes=[])
+    return UnmarkedDrillGuard(run, GateAttempt(Mock(), None, "own.1", datetime.now(UTC)))
 
 
 def send(guard, command):
@@ -43,9 +43,25 @@ def send(guard, command):
         "sudo -n systemctl -l stop rke2-server",
         "sudo --preserve-env=PATH --new-option reboot",
         "sudo sh -c 'echo b > /proc/sysrq-trigger'",
+        "echo o | sudo tee /proc/sysrq-trigger",
+        "sudo systemctl isolate rescue.target",
+        "ssh -o BatchMode=yes agent-1 'sudo systemctl stop rke2-agent'",
+        "ssh root@agent-1 reboot",
+        "echo 'sudo reboot' | ssh agent-1",
+        "sudo sh -c 'kubectl drain agent-1 --ignore-daemonsets'",
+        "kubectl cordon agent-1",
+        "kubectl --kubeconfig /a/b -v6 --insecure-skip-tls-verify\tcordon agent-1",
+        "K='kubectl --kubeconfig=/a'; $K $OPTIONS drain agent-1",
+        "kubectl drain agent-1 --dry-run=server && kubectl drain agent-1",
+        "kubectl drain agent-1 --dry-run=none",
+        "kubectl get nodes -o name | xargs -I {} kubectl cordon {}",
+        """kubectl patch node agent-1 -p '{"spec": {"unschedulable": true}}'""",
+        "kubectl taint node agent-1 a=b:NoExecute",
+        "kubectl taint node agent-1 a=b:NoSchedule",
+        "ssh server-1 'kubectl drain agent-1'",
     ],
 )
-def test_a_command_that_takes_the_node_down_as_root_is_refused(guard, command):
+def test_a_command_that_takes_a_node_out_of_service_is_refused(guard, command):
     with pytest.raises(pytest.skip.Exception, match=r"pytest\.mark\.drill"):
         send(guard, command)
     assert guard.attempt.not_run.verdict is Verdict.UNAUTHORIZED
@@ -63,8 +79,13 @@ def test_a_command_that_takes_the_node_down_as_root_is_refused(guard, command):
         ("sudo -iu app systemctl stop rke2-server", True),
         ("sudo -g app -unobody reboot", True),
         ("sudo --user=app reboot", True),
-        ("sudo sh -c 'kubectl drain agent-1 --ignore-daemonsets'", True),
-        ("kubectl cordon agent-1", True),
+        ("kubectl logs -n system-upgrade job/apply -c drain", False),
+        ("kubectl -n drain get job cordon", False),
+        ("kubectl cordon --help", False),
+        ("kubectl taint node agent-1 a=b:NoExecute-", False),
+        ("""kubectl patch node agent-1 -p '{"spec": {"unschedulable": false}}'""", False),
+        ("ssh agent-1 'last reboot'", False),
+        ("ssh -V", False),
         ("kubectl drain agent-1 --dry-run=server", False),
         ("kubectl uncordon agent-1", False),
         ("kubectl get events | grep cordon -c", False),
@@ -81,7 +102,6 @@ def test_a_command_that_takes_the_node_down_as_root_is_refused(guard, command):
     ],
 )
 def test_other_commands_are_sent(guard, command, has_note):
-    guard.start_drill = Mock(side_effect=AssertionError)
     send(guard, command)
     assert guard.run.add_note.called == has_note
 
@@ -97,16 +117,16 @@ def test_a_teardown_is_refused_without_replacing_the_verdict_of_its_test(guard):
     assert guard.attempt.not_run is None
 
 
-def test_an_authorized_test_must_still_be_admitted_as_a_drill(guard):
-    guard.start_drill = Mock(side_effect=NotRunError(Verdict.BLOCKED, "the latch is set"))
-    with pytest.raises(pytest.skip.Exception, match="BLOCKED: the latch is set"):
-        send(guard, "sudo reboot")
+def test_the_command_is_refused_on_a_host_that_is_no_node(guard):
+    with pytest.raises(pytest.skip.Exception, match="was not sent to bastion"):
+        guard.check_requests([HostCommand("bastion", "ssh rke-cp01 'sudo reboot'", 1.0)])
 
 
 RESTARTS = """
 phase("own", "Restarts")
 
-@gate("own.1", on="server")
+{marker}
+@gate("own.1", on="server-2")
 def test_restart(host):
     with host.sudo():
         host.check_output("/usr/local/bin/rke2-killall.sh; systemctl start --no-block rke2-server")
@@ -114,16 +134,15 @@ def test_restart(host):
 
 
 @pytest.mark.thorough
-def test_with_authorization_the_test_is_a_drill_that_waits_for_its_node(repository):
-    repository.write(RESTARTS)
-    assert "pytest.mark.drill" in repository.run("--gate=own.1", status=1)
-    assert list(repository.verdicts.values()) == ["UNAUTHORIZED"] * 3
-    faults = "server-start-fails: {node: server-1}, limit: {name: peer_rejoin, value: 0.1}"
-    (repository.path / "faults.yaml").write_text(f"name: faults\nfaults: [{faults}]")
-    output = repository.run("--gate=own.1", "--authorize=Ana", "--scenario=faults.yaml", status=1)
-    assert "UNDO NOT CONFIRMED" in output
-    assert "pytest.mark.drill" in output
-    assert list(repository.verdicts.values()) == ["FAIL", "BLOCKED", "BLOCKED"]
+def test_an_authorization_does_not_replace_the_marker(repository):
+    repository.write(RESTARTS.format(marker=""))
+    output = repository.run("-m", "gate_own", "--authorize=Ana", status=1)
+    assert "add @pytest.mark.drill to the test, and run it with --authorize" in output
+    assert list(repository.verdicts.values()) == ["UNAUTHORIZED"]
+    sent = next(repository.path.glob("reports/.lab*/runs/*/commands.jsonl")).read_text()
+    assert "systemctl start" not in sent
+    repository.write(RESTARTS.format(marker="@pytest.mark.drill"))
+    repository.run("-m", "gate_own", "--authorize=Ana")
 
 
 SHARED_FIXTURE = """

@@ -61,6 +61,13 @@ def _repeat_drift_details(findings: Sequence[Finding]) -> Sequence[Finding]:
 
 
 REWORDINGS: Final[Mapping[str, Sequence[_Revert]]] = {
+    "0.11.0": (
+        Rewording(
+            r"(.*its `cluster-reset` is set)(?: together with `server`|, so RKE2 would either)"
+            r".*? refuse to start(.*)",
+            {"observed": r"\1, so its next start would reset etcd to this one member\2"},
+        ),
+    ),
     "0.10.0": (
         _repeat_drift_details,
         Rewording(

@@ -17,6 +17,7 @@ from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.operations.disruption.acceptances import find_acceptance
 from rke2_acceptance.operations.health.rolls import is_about_chart_installer
 from rke2_acceptance.operations.roll_checks.charts import are_servers_mixed
+from rke2_acceptance.operations.roll_checks.disruption import list_nodes_to_restart
 from rke2_acceptance.operations.roll_checks.maintenance import is_repaired
 from rke2_acceptance.operations.roll_checks.workload_states import (
     has_pod_records,
@@ -31,6 +32,8 @@ if TYPE_CHECKING:
     from rke2_acceptance.operations.roll_checks.context import RollContext
 
 _COUNTERS: Final = "health_counters"
+_STEPS_WITH_GATE: Final = ("before.", "next.")
+_CONFIGURATION_GATES: Final = ("before.configuration", "next.configuration")
 
 
 def is_ended_by_upgrade(finding: Finding, roll: RollContext) -> bool:
@@ -93,6 +96,16 @@ def is_left_to_workload_gates(finding: Finding, roll: RollContext) -> bool:
     return has_policy(finding.code, Policy.SYSTEM_WORKLOAD) and not any(
         pod.owner == "Node" and pod.workload == finding.where for pod in get_pods(roll)
     )
+
+
+def is_left_to_configuration_gate(finding: Finding, roll: RollContext) -> bool:
+    """Return whether the gate `configuration` reports these settings, or has had them accepted."""
+    if finding.code != "H13.configuration":
+        return False
+    if find_acceptance(roll.state.accepted, _CONFIGURATION_GATES, [finding.where]):
+        return True
+    has_gate = roll.state.kind is not RollKind.REPLACE and roll.check.startswith(_STEPS_WITH_GATE)
+    return has_gate and any(node.name == finding.where for node in list_nodes_to_restart(roll))
 
 
 def find_gate_acceptance(finding: Finding, accepted: Mapping[str, str]) -> str | None:

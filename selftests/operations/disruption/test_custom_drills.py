@@ -50,7 +50,7 @@ def test_only_a_server_that_the_drill_has_stopped_may_reset_etcd(lab):
     for name in (SECOND, THIRD):
         add_settings(lab, name, "cluster-reset: true")
     ways.announce_command(activity, SECOND, ways.RESTART)
-    with pytest.raises(DrillRefusedError, match="would reset etcd"):
+    with pytest.raises(DrillRefusedError, match="`cluster-reset` is set"):
         ways.announce_command(activity, THIRD, ways.RESTART)
 
 
@@ -59,7 +59,7 @@ def test_a_restart_in_the_undo_is_checked_before_the_fault(lab, undo):
     add_settings(lab, SECOND, "cluster-reset: true")
     (refusal,) = ways.try_command_drill("true", lab, undo=undo).refusals
     assert "its undo would restart RKE2" in refusal
-    assert refusal.count("would reset etcd") == 1
+    assert refusal.count("`cluster-reset` is set") == 1
 
 
 def test_a_teardown_cannot_repeat_a_refused_stop_while_the_obstacle_remains(lab):

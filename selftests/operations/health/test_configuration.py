@@ -1,8 +1,9 @@
-"""Health warns about mistakes in RKE2's configuration, and finds RKE2's paths in it."""
+"""Health reports mistakes in RKE2's configuration, and finds RKE2's paths in it."""
 
 import pytest
 
 from rke2_acceptance.cluster.transport.remote_client import RemoteClient
+from rke2_acceptance.records.report.problems import group_by_cause
 from selftests.operations.health.harness import fault
 
 SERVER = "rke-cp02"
@@ -14,13 +15,37 @@ def drop_in(text):
 
 @pytest.mark.thorough
 @pytest.mark.parametrize(
-    ("text", "phrase"),
-    [("tls-sans: [a]", "did you mean `tls-san`?"), ("a: b\n c: d", "not valid YAML at line 2")],
+    ("text", "level", "phrase"),
+    [
+        ("tls-sans: [a]", "WARN", "did you mean `tls-san`?"),
+        ("a: b\n c: d", "FAIL", "not valid YAML at line 2"),
+        ("cluster-reset: true", "FAIL", "remove `cluster-reset` in"),
+        ("cluster-reset: true\n c: d", "FAIL", "`cluster-reset` is set"),
+        ("cluster-reset-restore-path: /snapshot", "FAIL", "left over from a restore"),
+    ],
 )
-def test_a_mistake_in_the_configuration_is_a_warning(lab, text, phrase):
+def test_only_a_setting_that_rke2_ignores_is_a_warning(lab, text, level, phrase):
     result = lab.run("H13", drop_in(text))
-    assert result.levels == {f"H13.configuration {SERVER}": "WARN"}
+    assert result.levels == {f"H13.configuration {SERVER}": level}
     assert phrase in result.text
+
+
+@pytest.mark.parametrize(
+    ("text", "is_advised"),
+    [("cluster-reset: true", False), ("a: b\n c: d", False), ("cluster-reset: false", True)],
+)
+def test_a_unit_is_enabled_only_once_its_settings_are_safe(lab, text, is_advised):
+    result = lab.run("H13", drop_in(text), fault("server-disabled", node=SERVER))
+    (disabled,) = (finding for finding in result.findings if finding.code == "H13.disabled")
+    assert ("systemctl enable" in " ".join(disabled.fix)) is is_advised
+    assert ("H13.configuration" in result.codes) is not is_advised
+
+
+def test_the_settings_of_a_stopped_unit_are_on_its_card(lab):
+    result = lab.run("H13", drop_in("a: b\n c: d"), fault("server-stopped", node=SERVER))
+    (problem,) = group_by_cause(result.findings)
+    assert problem.main.code == "H13.stopped"
+    assert "H13.configuration" in {finding.code for finding in problem.symptoms}
 
 
 def move_data(world):

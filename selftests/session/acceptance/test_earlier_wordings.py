@@ -7,9 +7,11 @@ import pytest
 from rke2_acceptance.cluster.queries.findings import Finding, combine_findings, format_findings
 from rke2_acceptance.common.findings.verdicts import CheckFailedError
 from rke2_acceptance.components.ceph.network import hops
+from rke2_acceptance.components.nodes.start_rules.values import check_no_pending_reset
 from rke2_acceptance.procedures.gates import get_gate
 from rke2_acceptance.session.order.accepted_gates import describe_changed_faults
 from rke2_acceptance.session.outcomes import GateAttempt
+from selftests.components.nodes.fake_queries import parse_startup
 from selftests.session.acceptance.test_fault_identities import load_cluster, serialize
 
 OLD_EXPECTATION = "must be an address of the gateway"
@@ -95,3 +97,10 @@ def test_a_drift_that_was_not_healed_stays_accepted_although_its_detail_is_print
     assert covers(accepted, [Finding(first, details=["drift was seen"]), second])
     unseen = Finding(first, details=["drift was not seen as OutOfSync"])
     assert not covers(accepted, [unseen, second])
+
+
+@pytest.mark.parametrize("other", ["", "server: https://192.0.2.1:9345"])
+def test_an_accepted_reset_stays_accepted(other):
+    (finding,) = check_no_pending_reset(parse_startup(f"cluster-reset: true\n{other}"))
+    old = "its `cluster-reset` is set, so its next start would reset etcd to this one member"
+    assert covers(serialize([finding.copy_with(observed=old)]), [finding])

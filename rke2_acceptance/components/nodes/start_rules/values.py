@@ -132,21 +132,37 @@ def _check_labels(startup: StartupSettings) -> Iterator[Finding]:
 
 
 def check_no_pending_reset(startup: StartupSettings) -> Iterator[Finding]:
-    """Yield a finding if the server's next start would reset etcd."""
-    if is_enabled(startup.values, "cluster-reset"):
-        observed = "is set, so its next start would reset etcd to this one member"
-        yield _refuse(startup, "cluster-reset", observed, "remove it")
+    """Yield a finding if `cluster-reset` is set. RKE2 then resets etcd, or refuses to start."""
+    settings = startup.values
+    if not is_enabled(settings, "cluster-reset"):
+        return
+    observed = "is set, so its next start would reset etcd to this one member"
+    if get_value(settings, "server"):
+        observed = "is set together with `server`, so RKE2 would refuse to start"
+    elif not get_value(settings, "cluster-reset-restore-path"):
+        # The flag of an earlier reset blocks only a reset without a snapshot.
+        observed = (
+            "is set, so RKE2 would either reset etcd to this one member or, if an earlier reset "
+            "has left db/reset-flag, refuse to start"
+        )
+    yield _refuse(startup, "cluster-reset", observed, "remove `cluster-reset`")
+
+
+def check_no_reset_settings(startup: StartupSettings) -> Iterator[Finding]:
+    """Yield a finding for a setting that is left over from a reset or a restore."""
+    settings = startup.values
+    yield from check_no_pending_reset(startup)
+    will_reset = is_enabled(settings, "cluster-reset")
+    if get_value(settings, "cluster-reset-restore-path") and not will_reset:
+        observed = "is left over from a restore, and RKE2 refuses it without a reset"
+        yield _refuse(startup, "cluster-reset-restore-path", observed, "remove it")
 
 
 def _check_combinations(startup: StartupSettings) -> Iterator[Finding]:
     """Yield a finding for a leftover reset, and for settings that exclude each other."""
     settings = startup.values
     refuse = partial(_refuse, startup)
-    yield from check_no_pending_reset(startup)
-    will_reset = is_enabled(settings, "cluster-reset")
-    if get_value(settings, "cluster-reset-restore-path") and not will_reset:
-        observed = "is left over from a restore, and RKE2 refuses it without a reset"
-        yield refuse("cluster-reset-restore-path", observed, "remove it")
+    yield from check_no_reset_settings(startup)
     has_cis_profile = get_value(settings, "profile") == "cis"
     if has_cis_profile and BOOLEANS.get(get_value(settings, "protect-kernel-defaults")) is False:
         yield refuse(

@@ -2,14 +2,19 @@
 
 from __future__ import annotations
 
+from contextlib import suppress
 from typing import TYPE_CHECKING
 
+from rke2_acceptance.cluster.queries.context import node_cause
 from rke2_acceptance.cluster.queries.findings import Finding, Level, Urgency, split_into_findings
+from rke2_acceptance.cluster.queries.host.units import Units
+from rke2_acceptance.cluster.queries.results import Unknown, value_or_unknown
 from rke2_acceptance.components.nodes.restore_guard import (
     RestoreGuards,
     describe_drill_mark,
     describe_guard,
 )
+from rke2_acceptance.components.nodes.start_rules.values import check_no_reset_settings
 from rke2_acceptance.components.nodes.startup import Startup, check_ignored_keys
 from rke2_acceptance.components.nodes.yaml_file import InvalidFileError
 
@@ -21,34 +26,59 @@ if TYPE_CHECKING:
 
 
 def check_configuration(ctx: HealthContext, node: Node) -> Iterator[Finding]:
-    """Yield a failure for a restore's guard, and warnings for syntax errors and misspelled keys."""
-    try:
-        guards = ctx.query(RestoreGuards)
-        if marks := [mark for mark in guards.drill_marks(node) if mark.is_used]:
-            yield Finding(
-                describe_drill_mark(marks[0]),
-                code="H13.restore-guard",
-                where=node.name,
-                level=Level.FAIL if guards.is_guarded(node) else Level.WARN,
-                urgency=Urgency.CLUSTER_DOWN,
-                cause="open restore",
-            )
-        elif guards.is_guarded(node):
-            yield Finding(
-                describe_guard(node),
-                code="H13.restore-guard",
-                where=node.name,
-                urgency=Urgency.AT_RISK,
-                cause="open restore",
-            )
-        findings = list(check_ignored_keys(node, ctx.query(Startup).settings(node)))
-    except InvalidFileError as error:
-        findings = split_into_findings(error)
+    """Yield failures for a restore's guard and for fatal settings, and warn of misspelled keys."""
+    with suppress(InvalidFileError):
+        yield from _check_restore_guard(ctx, node)
+    findings = list_fatal_settings(ctx, node)
+    with suppress(InvalidFileError):
+        findings += check_ignored_keys(node, ctx.query(Startup).settings(node))
     for finding in findings:
         yield Finding(
             finding,
             code="H13.configuration",
             where=node.name,
-            level=Level.WARN,
             urgency=Urgency.AT_RISK,
+            # The card about a unit that is down says why, and whether it may be started.
+            symptom_of=[node_cause(node.name)] if _is_known_to_be_down(ctx, node) else (),
+        )
+
+
+def list_fatal_settings(ctx: HealthContext, node: Node) -> list[Finding]:
+    """Return the syntax errors and the leftovers of a reset, which the next start would meet."""
+    startup = ctx.query(Startup)
+    try:
+        return list(check_no_reset_settings(startup.settings(node)))
+    except InvalidFileError as error:
+        findings = list(split_into_findings(error))
+    # Whoever corrects the file must know that this arms a reset.
+    with suppress(InvalidFileError):
+        findings[:0] = check_no_reset_settings(startup.settings_for_reset(node))
+    return findings
+
+
+def _is_known_to_be_down(ctx: HealthContext, node: Node) -> bool:
+    """Return whether systemd answers that RKE2's unit is not running."""
+    unit = value_or_unknown(lambda: ctx.query(Units).rke2(node))
+    return not isinstance(unit, Unknown) and unit.sub != "running"
+
+
+def _check_restore_guard(ctx: HealthContext, node: Node) -> Iterator[Finding]:
+    """Yield a finding if a restore or the restore drill has left its guard or its mark."""
+    guards = ctx.query(RestoreGuards)
+    if marks := [mark for mark in guards.drill_marks(node) if mark.is_used]:
+        yield Finding(
+            describe_drill_mark(marks[0]),
+            code="H13.restore-guard",
+            where=node.name,
+            level=Level.FAIL if guards.is_guarded(node) else Level.WARN,
+            urgency=Urgency.CLUSTER_DOWN,
+            cause="open restore",
+        )
+    elif guards.is_guarded(node):
+        yield Finding(
+            describe_guard(node),
+            code="H13.restore-guard",
+            where=node.name,
+            urgency=Urgency.AT_RISK,
+            cause="open restore",
         )

@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 import re
 import sys
+import time
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
@@ -26,6 +27,8 @@ _SKIPPED_CHECKS: Final = frozenset({"cilium", "hubble"})
 # The machines share the host's clock, disk and memory, and the lab cannot change their state.
 WAIVED_FINDINGS: Final = ("H12.unsynchronized", "H9.fsync", "H9.commit")
 _LIMIT_OVERRIDES: Final = {"disk_free_percent": 1, "memory_available_percent": 1}
+_CLEARING_TIMEOUT_SECONDS: Final = 180.0
+_CLEARING_POLL_SECONDS: Final = 15.0
 _CARD_CODE_PATTERN: Final = re.compile(r"(?m)^(?:FAIL|UNKNOWN)  (\S+)")
 
 
@@ -101,8 +104,15 @@ def run_health_command(
 
 
 def require_health_passes(reports: Path) -> list[str]:
-    """Return the ids of a run's warnings, or raise unless it exits 0 and finds nothing worse."""
+    """Return the ids of a run's warnings, or raise unless it exits 0 and finds nothing worse.
+
+    Static pods restart while their cluster starts, so this waits until they are cleared.
+    """
+    deadline = time.monotonic() + _CLEARING_TIMEOUT_SECONDS
     result = run_health_command(reports, "--format=json")
+    while _only_awaits_clearing(result.stdout) and time.monotonic() < deadline:
+        time.sleep(_CLEARING_POLL_SECONDS)
+        result = run_health_command(reports, "--format=json")
     if not result.stdout.startswith("{"):
         raise UnexpectedResultError(
             f"exit {result.returncode}, no JSON:\n{format_tail(result.stderr)}"
@@ -117,6 +127,13 @@ def require_health_passes(reports: Path) -> list[str]:
         summary = f"exit {result.returncode}: {document['error'] or document['status']}"
         raise UnexpectedResultError("\n".join([summary, *problems]))
     return [finding["id"] for finding in document["findings"]]
+
+
+def _only_awaits_clearing(output: str) -> bool:
+    """Return whether health has failed, but only for Ready containers that are not cleared yet."""
+    findings = json.loads(output)["findings"] if output.startswith("{") else []
+    failures = [finding for finding in findings if finding["level"].upper() != "WARN"]
+    return bool(failures) and all("is cleared at" in str(item["details"]) for item in failures)
 
 
 def require_one_card(reports: Path, code: str, text: str) -> None:

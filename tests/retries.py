@@ -17,7 +17,7 @@ from rke2_acceptance.api import (
 )
 from rke2_acceptance.cluster.queries.assertions import collect_failures
 from rke2_acceptance.cluster.queries.context import WARNINGS
-from rke2_acceptance.cluster.queries.findings import NO_HINT, Hint, ProvisionalFinding
+from rke2_acceptance.cluster.queries.findings import NO_HINT, Hint, Level, ProvisionalFinding
 from rke2_acceptance.cluster.queries.gate_warnings import record_warnings
 from rke2_acceptance.cluster.queries.polling import (
     after_restart_policy,
@@ -39,6 +39,7 @@ if TYPE_CHECKING:
     from kubernetes.client import V1Pod
 
     from rke2_acceptance.api import Cluster, Findings, Wait
+    from rke2_acceptance.cluster.queries.kube.pods import Pod
     from rke2_acceptance.cluster.queries.subjects import Subject
 
 P = ParamSpec("P")
@@ -127,8 +128,17 @@ def retry(
             with crashes.outlast_timeout(attempt, fixtures["wait"], description):
                 repeat_assertions(attempt, fixtures["wait"], fixtures["cluster"], description)
             then(**{name: fixtures[name] for name in then_names})
-            loops = RestartLoops(fixtures["pods"], disruptions.has_any).list_warnings(crashes.pods)
-            record_warnings(run.record_fact, [*run.current.facts.get(WARNINGS, ()), *loops])
+
+            def list_pods_again() -> Sequence[Pod]:
+                with crashes.outlast_timeout(attempt, fixtures["wait"], description):
+                    attempt()
+                return crashes.pods
+
+            loops = RestartLoops(fixtures["pods"], disruptions.has_any)
+            findings = loops.check(crashes.pods, list_pods_again, fixtures["wait"])
+            warnings = [finding for finding in findings if finding.level is Level.WARN]
+            record_warnings(run.record_fact, [*run.current.facts.get(WARNINGS, ()), *warnings])
+            require_no_findings(findings)
 
         # pytest provides the fixtures that the signature names.
         names = dict.fromkeys([*test_names, *then_names, "cluster", "wait", "pods", "run"])
@@ -142,7 +152,8 @@ def retry(
 def watch_for_crashes(pods: Iterable[V1Pod]) -> None:
     """Make `@retry` repeat a passing test while one of the pods' containers has just crashed.
 
-    Such a container must keep running for 45 s, or the test fails. A slower loop is a warning.
+    Such a container must keep running for 45 s, or the test fails. It also fails for a slower
+    restart loop, until the container is cleared.
     """
     watch_pods(convert_pods(pods))
 

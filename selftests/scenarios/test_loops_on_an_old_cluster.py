@@ -1,4 +1,4 @@
-"""Tests that whole runs warn about a restart loop on an old cluster, but not about its past."""
+"""Tests that whole runs stop for a restart loop on an old cluster, but not for its past."""
 
 import json
 
@@ -15,7 +15,7 @@ POD_GATES = "--gate=E.2,E.3,E.4,D2.coredns,D2.autoscaler,D2.metrics,D2.operator,
 POD_GATES += ",D2.kube-proxy"
 
 
-def write_restarts(path, **last_run):
+def write_restarts(path, running="now-60s", **last_run):
     """Write a scenario in which the Cilium agents have a third restart, and return its option."""
     status = {
         "name": "cilium-agent",
@@ -23,7 +23,7 @@ def write_restarts(path, **last_run):
         "imageID": "",
         "ready": True,
         "restartCount": 3,
-        "state": {"running": {"startedAt": "now-60s"}},
+        "state": {"running": {"startedAt": running}},
         "lastState": {"terminated": {"exitCode": 0, "reason": "Completed", **last_run}},
     }
     pods = {
@@ -42,14 +42,37 @@ def list_warned(reports, after=0):
     return [line["gate"] for line in lines if line.get("facts", {}).get("remarks")]
 
 
-def test_a_gate_and_health_both_warn_about_a_loop(tmp_path):
+def test_a_gate_and_health_both_fail_for_a_loop_until_it_is_cleared(tmp_path):
     reports = pass_all_before(tmp_path / "reports", Phase.W)
-    loop = write_restarts(tmp_path / "loop.yaml", startedAt="now-3m", finishedAt="now-61s")
+    loop = write_restarts(tmp_path / "loop.yaml", startedAt="now-6m", finishedAt="now-61s")
+    later = write_restarts(
+        tmp_path / "later.yaml", "now-5m", startedAt="now-6m", finishedAt="now-5m"
+    )
 
     for arguments in (["--gate=D2.agents"], ["health", "H17"]):
-        result = run_on_site(reports, *arguments, extra=[loop])
+        result = run_on_site(reports, *arguments, extra=[loop], status=1)
+        assert "run this again then" in result.text
 
+        result = run_on_site(reports, *arguments, extra=[later])
         assert "is Ready, but seems to be crash-looping: it has 3 restarts" in result.text
+
+
+def test_the_reboot_drill_fails_for_an_agent_that_keeps_restarting(tmp_path):
+    reports = pass_all_before(tmp_path / "reports", Phase.W)
+    path = tmp_path / "loop.yaml"
+    loop = write_restarts(path, "now", startedAt="now-9m", finishedAt="now")
+    scenario = json.loads(path.read_text())
+    (agents,) = scenario.pop("objects")
+    agents["merge"]["status"]["containerStatuses"][0]["restartCount"] = 9
+    scenario["triggers"] = [{"when": "^GET /api/v1/pods", "objects": [agents]}]
+    path.write_text(json.dumps(scenario))
+    run_on_site(reports, "--gate=W-1", "--authorize=lead")
+
+    result = run_on_site(reports, "--gate=W-2", "--authorize=lead", extra=[loop], status=1)
+
+    assert "since the drill began" in result.text
+    assert "run this again then" in result.text
+    run_on_site(reports, "--gate=W-2", "--authorize=lead")
 
 
 def test_neither_the_past_nor_the_drills_cause_a_warning(tmp_path):

@@ -130,8 +130,9 @@ class ClusterLimits:
     """Health fails if a container restarts more often than this in 24 hours. Any restart causes a
     warning.
 
-    Above this many restarts in all, health and the gates also warn about a Ready container whose
-    last run was short and has just ended. W-2 applies it to the restarts of the Cilium agent.
+    Above this many restarts in all, health and the gates also fail for a Ready container whose
+    last run was short and has just ended, until it has run for long enough. W-2 applies it to
+    the restarts of the Cilium agent.
     """
     node_flaps: int = 2
     """How many times a node may go from NotReady to Ready in 24 hours. A reboot counts once."""

@@ -7,11 +7,8 @@ from collections import Counter
 from typing import TYPE_CHECKING
 
 from rke2_acceptance.cluster.queries.findings import Diagnose, Finding, Fix, Level
-from rke2_acceptance.cluster.queries.kube.pods import PodList
 from rke2_acceptance.common.findings.repairs import Effect
-from rke2_acceptance.common.messages.text import format_count, format_times
-from rke2_acceptance.components.pods.restart_loops import count_restarts, format_logs_hint
-from rke2_acceptance.components.pods.system_components import CILIUM_AGENT, select_pods
+from rke2_acceptance.common.messages.text import format_count
 from rke2_acceptance.components.workers.drain import format_pod_names, is_task
 
 if TYPE_CHECKING:
@@ -72,30 +69,6 @@ def list_lost_pod_warnings(
         level=Level.WARN,
     )
     return [warning]
-
-
-def list_agent_restart_warnings(
-    before: Sequence[Pod], after: Sequence[Pod], node: Node, limit: int
-) -> list[Finding]:
-    """Return a warning if the node's Cilium agent has restarted too often between the two lists.
-
-    The one restart that the reboot itself causes does not count.
-    """
-    earlier_counts = {pod.uid: dict(pod.restart_counts) for pod in before}
-    on_node = PodList(tuple(pod for pod in after if pod.node == node.name))
-    for pod in select_pods(on_node, CILIUM_AGENT):
-        for container in pod.containers:
-            earlier = earlier_counts.get(pod.uid, {}).get(container.name, 0)
-            restarts = count_restarts(pod, container) - earlier - 1
-            if restarts > limit:
-                warning = Finding(
-                    f"the Cilium agent on {node.name} has restarted {format_times(restarts)} "
-                    "since the drill began, besides once for the reboot",
-                    hint=format_logs_hint(pod, container),
-                    level=Level.WARN,
-                )
-                return [warning]
-    return []
 
 
 def _get_owner_id(pod: Pod) -> str:

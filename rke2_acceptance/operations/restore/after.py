@@ -44,6 +44,7 @@ from rke2_acceptance.operations.roll_checks.skips import leave_out_nodes
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Iterator, Sequence
+    from datetime import datetime
 
     from rke2_acceptance.cluster.inventory.cluster import Cluster, Node
     from rke2_acceptance.cluster.queries.findings import Findings
@@ -339,6 +340,7 @@ def check_workloads(ctx: RestoreContext) -> Iterator[Finding]:
     now = prefetch(cast("BatchClient", ctx.client), checks, include_secrets=True)
     for check_id in _WORKLOAD_CHECKS:
         health = HealthContext.without_history(cluster, ctx.client, check_id)
+        health = replace(health, was_disrupted=lambda _, moment: _is_before_end(ctx, moment))
         findings = registry.run_health_check(replace(health, now=now, skipped=ctx.attempt.off))
         yield from (
             finding
@@ -350,6 +352,12 @@ def check_workloads(ctx: RestoreContext) -> Iterator[Finding]:
     if ctx.attempt.off:
         pods = get_pods(HealthContext.without_history(cluster, ctx.client, "H17"))
         yield from check_stranded_pods(pods, ctx.attempt.off)
+
+
+def _is_before_end(ctx: RestoreContext, moment: datetime) -> bool:
+    """Return whether the restore was not complete yet. Containers exit while etcd is away."""
+    logged = ctx.run.read_log().restores.by_id.get(ctx.attempt.id)
+    return not (logged and logged.ended_at and logged.ended_at < moment)
 
 
 def check_stranded_pods(pods: Sequence[PodSummary], off: Collection[str]) -> Iterator[Finding]:

@@ -1,4 +1,6 @@
-"""Tests that a panic in the CSI driver's logs is reported, whichever volume it is about."""
+"""Tests that a panic in the CSI driver's logs fails F2.e, whichever volume it is about."""
+
+from dataclasses import replace
 
 import pytest
 
@@ -20,16 +22,32 @@ OF_THE_VOLUME = f"{ERROR} Req-ID: pvc-1111 GRPC error: rpc error: code = Interna
         OF_THE_VOLUME,
     ],
 )
-def test_a_panic_warns_once_although_the_volume_succeeded(line):
-    (warning,) = check_csi_errors_resolved(log(line, line, GOOD), VOLUME_NAMES)
-    assert warning.level == "WARN"
-    assert "logged a panic" in warning
-    assert "boom" in warning
+def test_a_panic_fails_once_although_the_volume_succeeded(line):
+    (finding,) = check_csi_errors_resolved(log(line, line, GOOD), VOLUME_NAMES)
+    assert finding.level == "FAIL"
+    assert "logged a panic" in finding
+    assert "boom" in finding
+    # The second panic was at 03:00:01.5, and the test reads ten minutes back.
+    assert "again, at 03:10:02Z or later" in finding
 
 
-def test_a_panic_that_fails_the_gate_is_not_repeated_as_a_warning():
+def test_a_panic_that_is_an_unresolved_error_is_reported_once():
     (finding,) = check_csi_errors_resolved(log(GOOD, OF_THE_VOLUME), VOLUME_NAMES)
     assert finding.level == "FAIL"
+    assert "again, at 03:10:02Z or later" in finding
+
+
+@pytest.mark.parametrize("line", ["fatal error: boom", "panic: boom", OF_THE_VOLUME])
+def test_a_panic_fails_even_if_the_logs_show_nothing_else(line):
+    (finding,) = check_csi_errors_resolved(log(line), VOLUME_NAMES)
+    assert finding.level == "FAIL"
+
+
+def test_the_success_of_another_container_excuses_no_panic():
+    (sidecar,), (plugin,) = log(OF_THE_VOLUME, container="csi-provisioner"), log(INFO, GOOD)
+    both = replace(plugin, entries=(*sidecar.entries, *plugin.entries))
+    (finding,) = check_csi_errors_resolved([both], VOLUME_NAMES)
+    assert (finding.level, "logged a panic" in finding) == ("FAIL", True)
 
 
 @pytest.mark.parametrize("line", [f"{INFO} panic: no", f"{ERROR} claim no-panic: not found"])

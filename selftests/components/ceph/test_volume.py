@@ -1,5 +1,7 @@
 """Tests of each step of a volume's lifecycle, against a fake cluster and pool with faults."""
 
+from datetime import UTC, datetime, timedelta
+
 import pytest
 
 from rke2_acceptance.cluster.inventory.limits import Limits
@@ -9,7 +11,6 @@ from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.components.ceph.csi.volume_lifecycle import VolumeLifecycle
 from rke2_acceptance.components.ceph.csi.volumes import CLAIM_STEP
 from selftests.components.ceph.ceph import CephApi, driver
-from selftests.components.pods.test_restart_loops import build_last_state
 from selftests.components.world import AT
 from selftests.drills.sandbox.fake_api import RUN, as_running
 
@@ -363,18 +364,27 @@ def test_restarts_and_evictions_before_the_test_lose_no_logs():
     assert lifecycle.list_restarts_during_test() == ()
 
 
-@pytest.mark.parametrize(("is_planned", "count"), [(False, 1), (True, 0)])
-def test_a_restart_loop_of_the_driver_warns(is_planned, count):
-    looping = driver("provisioner-0", restarts=7)
+@pytest.mark.parametrize(
+    ("restarts", "is_planned", "levels"),
+    [(57, False, ["FAIL"]), (3, False, ["WARN"]), (57, True, [])],
+)
+def test_a_restart_loop_of_the_driver_fails_until_it_is_cleared(restarts, is_planned, levels):
+    ended_at = f"{datetime.now(UTC) - timedelta(minutes=1):%FT%TZ}"
+    looping = driver("provisioner-0", restarts=restarts)
     looping["spec"]["nodeName"] = "unlisted"
-    looping["status"]["containerStatuses"][0]["lastState"] = build_last_state()
+    looping["status"]["conditions"] = [{"type": "Ready", "status": "True"}]
+    looping["status"]["containerStatuses"][0] |= {
+        "state": {"running": {"startedAt": ended_at}},
+        "lastState": {"terminated": {"startedAt": ended_at, "finishedAt": ended_at}},
+    }
     api = QuietDriverApi(drivers=[looping])
     lifecycle = VolumeLifecycle(api.trial("F2.volume"), lambda _node, _moment: is_planned)
     lifecycle.provision()
     lifecycle.delete_claim()
     lifecycle.fetch_driver_logs()
-    warnings = lifecycle.list_restart_loops()
-    assert [(item.level, "7 restarts" in item) for item in warnings] == [("WARN", True)] * count
+    findings = lifecycle.list_restart_loops()
+    assert [finding.level for finding in findings] == levels
+    assert all(f"{restarts} restarts" in finding for finding in findings)
 
 
 def test_a_restart_during_the_test_warns():

@@ -1,4 +1,4 @@
-"""Tests that the gates warn about a Ready container in a restart loop, and about no other."""
+"""Tests that the gates fail for a Ready container in a restart loop, until it is cleared."""
 
 from datetime import UTC, datetime, timedelta
 from types import SimpleNamespace
@@ -6,12 +6,13 @@ from types import SimpleNamespace
 import pytest
 
 from rke2_acceptance.cluster.queries.context import WARNINGS
+from rke2_acceptance.components.pods import restart_loops
 from rke2_acceptance.procedures.rolls.events import EventType, RollEvent
 from rke2_acceptance.records.applylog.state.disruptions import Disruptions, was_disrupted_by_roll
 from rke2_acceptance.records.applylog.state.restores import AttemptSummary, LoggedRestore
 from rke2_acceptance.records.applylog.state.rolls import LoggedRoll, RollHistory
 from selftests.components.gate_runner import run_gate
-from selftests.components.joined import build_joined_world
+from selftests.components.joined import at, build_joined_world
 from selftests.components.pods.test_crashes import POD_PREFIXES, build_drill_lines, list_operators
 from selftests.components.world import AT, Reply
 from selftests.operations.rolls.report.builders import build_roll
@@ -19,7 +20,18 @@ from selftests.operations.rolls.report.builders import build_roll
 BOOT_TIME = "grep btime /proc/stat"
 SERVER = "rke-cp02"
 WORKER = "rke-platform01"
-world = pytest.fixture(build_joined_world, name="world")
+
+
+@pytest.fixture
+def world(monkeypatch):
+    """Return a fake cluster, whose clock is also the workstation's."""
+    world = build_joined_world()
+    clock = SimpleNamespace(
+        now=lambda _zone: AT + timedelta(seconds=world.clock()),
+        fromtimestamp=datetime.fromtimestamp,
+    )
+    monkeypatch.setattr(restart_loops, "datetime", clock)
+    return world
 
 
 def minutes_ago(minutes):
@@ -28,18 +40,18 @@ def minutes_ago(minutes):
 
 def build_last_state(ended=5, lasted=2, exit_code=0, reason="Completed"):
     """Return the last state of a container whose run of some minutes ended some minutes ago."""
-    times = {"startedAt": minutes_ago(ended + lasted), "finishedAt": minutes_ago(ended)}
-    end = {key: f"{time:%Y-%m-%dT%H:%M:%SZ}" for key, time in times.items()}
-    return {"terminated": {"exitCode": exit_code, "reason": reason, **end}}
+    times = {"startedAt": at(-60 * (ended + lasted)), "finishedAt": at(-60 * ended)}
+    return {"terminated": {"exitCode": exit_code, "reason": reason, **times}}
 
 
 def make_loop(world, pod, *, restarts=3, booted=10_000, ahead=0, ended=5, **last_run):
     """Put the pod's first container into a loop, on a node whose clock is minutes ahead."""
     node = pod["spec"]["nodeName"]
     world.ahead[node] = 60 * ahead
-    world.say(node, BOOT_TIME, Reply(f"btime {minutes_ago(booted - ahead).timestamp():.0f}\n"))
+    world.say(node, BOOT_TIME, Reply(f"btime {AT.timestamp() - 60 * (booted - ahead):.0f}\n"))
     status = pod["status"]["containerStatuses"][0]
     status["restartCount"] = restarts
+    status["state"] = {"running": {"startedAt": at(-60 * (ended - ahead))}}
     status["lastState"] = build_last_state(ended - ahead, **last_run)
 
 
@@ -48,11 +60,72 @@ def list_warnings(world, gate="D2.operator", **options):
 
 
 @pytest.mark.parametrize("gate", POD_PREFIXES)
-def test_each_gate_that_watches_pods_warns_without_waiting(world, gate):
+def test_each_gate_warns_about_a_cleared_container_without_waiting(world, gate):
     make_loop(world, world.pod(POD_PREFIXES[gate]))
     (warning,) = list_warnings(world, gate)
     assert "3 restarts, and its last run ended after 2 minutes with status 0" in warning
     assert "logs --previous" in warning
+
+
+@pytest.mark.parametrize("gate", POD_PREFIXES)
+def test_each_gate_fails_at_once_and_passes_at_the_time_that_it_prints(world, gate):
+    pod = world.pod(POD_PREFIXES[gate])
+    make_loop(world, pod, restarts=57, ended=1)
+    run_gate(world, gate).expect("FAIL", "57 restarts", "cleared at 12:09:01Z", waited=0.0)
+    make_loop(world, pod, restarts=57, ended=10)
+    run_gate(world, gate).expect("PASS", waited=0.0)
+
+
+@pytest.mark.parametrize(
+    ("loop", "seconds"),
+    [
+        ({"ended": 1, "lasted": 2}, 180),
+        ({"ended": 1, "lasted": 2, "ahead": 60}, 180),
+        ({"ended": 1, "lasted": 2, "ahead": -60}, 180),
+        ({"ended": 1, "lasted": 0.5, "restarts": 6}, 30),
+        ({"ended": 1, "lasted": 3}, 300),
+    ],
+    ids=str,
+)
+def test_a_gate_waits_for_a_container_that_is_cleared_within_its_limit(world, loop, seconds):
+    make_loop(world, world.pod("operator-"), **loop)
+    outcome = run_gate(world, "D2.operator", spent=300.0).expect("PASS", waited=seconds)
+    assert len(outcome.facts[WARNINGS]) == 1
+
+
+def test_a_loop_ends_ten_minutes_after_the_last_exit(world):
+    make_loop(world, world.pod("operator-"), ended=9, lasted=9)
+    assert WARNINGS not in run_gate(world, "D2.operator").expect("PASS", waited=60.0).facts
+
+
+@pytest.mark.parametrize("is_running", [True, False])
+def test_a_further_exit_ends_the_wait(world, is_running):
+    pod = world.pod("operator-")
+    make_loop(world, pod, ended=1)
+
+    def exit_again(_world, seconds):
+        if seconds >= 20 and is_running:
+            make_loop(world, pod, restarts=4, ended=-0.25, lasted=1.25)
+        elif seconds >= 20:
+            state = {"waiting": {"reason": "CrashLoopBackOff"}}
+            pod["status"]["containerStatuses"][0] |= {"ready": False, "state": state}
+            pod["status"]["conditions"] = [{"type": "Ready", "status": "False"}]
+
+    world.happens = exit_again
+    run_gate(world, "D2.operator").expect("FAIL", waited=20.0)
+
+
+def test_a_replaced_pod_ends_the_loop(world):
+    pod = world.pod("operator-")
+    healthy = dict(pod["status"]["containerStatuses"][0])
+    make_loop(world, pod, ended=1)
+
+    def replace_pod(_world, seconds):
+        if seconds >= 20:
+            pod["status"]["containerStatuses"] = [healthy]
+
+    world.happens = replace_pod
+    run_gate(world, "D2.operator").expect("PASS", waited=20.0)
 
 
 @pytest.mark.parametrize("is_sidecar", [True, False])
@@ -61,7 +134,8 @@ def test_a_native_sidecar_can_loop_but_a_finished_init_container_cannot(world, i
     regular = dict(pod["status"]["containerStatuses"][0])
     make_loop(world, pod)
     init = pod["status"]["containerStatuses"][0] | {"name": "proxy"}
-    init["state"] = {"running": {}} if is_sidecar else build_last_state()
+    if not is_sidecar:
+        init["state"] = build_last_state()
     pod["status"] |= {"containerStatuses": [regular], "initContainerStatuses": [init]}
     warnings = list_warnings(world)
     assert ["container proxy" in warning for warning in warnings] == [True] * is_sidecar
@@ -71,7 +145,7 @@ def test_a_native_sidecar_can_loop_but_a_finished_init_container_cannot(world, i
     ("change", "count"),
     [
         ({"exit_code": 137, "reason": "OOMKilled"}, 1),
-        ({"lasted": 9, "ended": 9}, 1),
+        ({"lasted": 4, "ended": 9}, 1),
         ({"ahead": 60}, 1),
         ({"ahead": -60}, 1),
         ({"booted": 6}, 1),
@@ -108,7 +182,7 @@ def test_a_workload_gets_one_warning(world):
 
 def test_an_exit_during_a_drill_does_not_count(world):
     make_loop(world, world.pod("operator-"))
-    begin = (minutes_ago(6) - AT).total_seconds()
+    begin = -360
     assert not list_warnings(world, log_lines=build_drill_lines(SERVER, begin, begin + 120))
     assert list_warnings(world, log_lines=build_drill_lines(SERVER, begin - 120, begin))
 

@@ -1,4 +1,4 @@
-"""Tests that H17 warns about a Ready container in a restart loop, even without any history."""
+"""Tests that H17 fails for a Ready container in a restart loop, even without any history."""
 
 from dataclasses import replace
 from datetime import UTC, date, datetime, timedelta
@@ -17,13 +17,24 @@ SHORT_RUN = {"exitCode": 0, "reason": "Completed", "startedAt": "now-4m", "finis
 OF_WEB = owned_by("ReplicaSet", "web-5d8f")
 
 
-def looping(name="shop/web-1", restarts=40, **last_run):
-    status = container(restarts=restarts, lastState={"terminated": SHORT_RUN | last_run})
+def looping(name="shop/web-1", restarts=40, started="now-1m", **last_run):
+    states = {"state": {"running": {"startedAt": started}}}
+    status = container(restarts=restarts, lastState={"terminated": SHORT_RUN | last_run}, **states)
     return pod(name, status, metadata=OF_WEB)
 
 
-def test_a_workload_of_an_old_cluster_gets_one_warning(lab):
-    result = lab.run("H17", looping(), looping("shop/web-2"))
+def cleared(name="shop/web-1"):
+    return looping(name, restarts=3, startedAt="now-80s")
+
+
+def test_a_workload_fails_once_and_says_when_its_last_container_is_cleared(lab):
+    result = lab.run("H17", cleared(), looping("shop/web-2"))
+    assert (result.verdict, result.levels) == ("FAIL", {"H17.crash-loop shop/web": "FAIL"})
+    assert "it is cleared at" in result.findings[0].details[0]
+
+
+def test_a_cleared_workload_gets_one_warning(lab):
+    result = lab.run("H17", cleared(), cleared("shop/web-2"))
     assert (result.verdict, result.levels) == ("PASS", {"H17.crash-loop shop/web": "WARN"})
 
 
@@ -49,7 +60,7 @@ def test_a_workload_that_fails_for_its_loop_gets_no_warning_as_well(lab):
 def test_a_waiver_of_the_restarts_covers_the_loop(lab):
     waiver = SimpleNamespace(check="H17.restarts", object="shop/web", who="lead", until=date.max)
     (finding,) = lab.run("H17", looping(), waivers=(waiver,)).findings
-    assert finding.waived
+    assert (finding.waived, finding.level) == (True, "WARN")
 
 
 def test_an_exit_that_the_log_explains_does_not_count(lab):

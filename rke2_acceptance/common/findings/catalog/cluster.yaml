@@ -165,9 +165,10 @@ H17.crash-loop:
   meaning: A container keeps exiting soon after it starts.
   limit: >-
     It fails if the container is in CrashLoopBackOff, or has restarted more than {pod_restarts}
-    times and has just crashed again. It warns about a Ready container with that many restarts
+    times and has just crashed again. It also fails for a Ready container with that many restarts
     whose last run lasted under 10 minutes and ended under 10 minutes ago, unless a reboot, a drill,
-    a roll or a restore ended that run.
+    a roll or a restore ended that run. That becomes a warning once the container has run twice as
+    long as last time, and for 15 seconds for each restart. The card says when that will be.
   diagnose: >-
     Read the pod's events and the log of the container's previous run, and find out what last
     changed.

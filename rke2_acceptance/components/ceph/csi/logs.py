@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 import shlex
 from collections import Counter
+from datetime import timedelta
 from typing import TYPE_CHECKING, Any, Final
 
 from rke2_acceptance.cluster.queries.findings import (
@@ -29,6 +30,12 @@ if TYPE_CHECKING:
     from rke2_acceptance.cluster.queries.kube.pod_logs import LogEntry, PodLog
     from rke2_acceptance.cluster.queries.kube.pods import Pod, PodList
 
+LOG_LOOKBACK: Final = timedelta(minutes=10)
+"""How far before the creation of the claim the logs are read.
+
+A node whose clock lags behind the API server's writes earlier timestamps. The names that are
+searched for are unique to the run, so only a panic or a timeout counts among the older lines.
+"""
 _ERROR_TEXT: Final = re.compile(r"rpc error: code = |GRPC error: |panic: ")
 DRIVER_CONTAINER: Final = "csi-rbdplugin"
 GRPC_LINE: Final = re.compile(
@@ -83,9 +90,10 @@ _DESCRIBE_PODS_HINT: Final = Diagnose(
 def check_csi_errors_resolved(
     logs: Sequence[PodLog], volume_names: Iterable[str], deleted_volume: str = ""
 ) -> Findings:
-    """Return a finding for each unresolved error about the volume, and warnings about the rest.
+    """Return a finding for each panic and unresolved error, and warnings about the rest.
 
-    A timeout or a panic is a warning, whichever volume it is about.
+    A panic is a failure and a timeout is a warning, whichever volume they are about. Any other
+    error counts only if it is about the volume.
 
     Only a later success in the same container resolves an error. If the log shows which call
     failed, the response to a different call does not count. An unresolved error is only a warning
@@ -96,12 +104,13 @@ def check_csi_errors_resolved(
     because the chart's log level hides their retries.
 
     Raises:
-        InconclusiveError: The logs contain errors, and either never mention the volume or show
-            no success at all.
+        InconclusiveError: The logs contain errors but no panic, and either never mention the
+            volume or show no success at all.
     """
     volume_pattern = _compile_name_pattern(volume_names)
     entries = [entry for log in logs for entry in log.entries]
-    if not any(volume_pattern.search(entry.line.text) for entry in entries):
+    has_panic = any(map(_is_panic, entries))
+    if not has_panic and not any(volume_pattern.search(entry.line.text) for entry in entries):
         message = "the CSI driver's logs never mention the volume, claim or image"
         # The driver logs its errors at every log level, so quiet logs show that there were none.
         if logs and not any(map(_is_error, entries)):
@@ -110,10 +119,9 @@ def check_csi_errors_resolved(
         raise InconclusiveError(
             Finding(message, hint=Hint("raise the driver's logLevel, or read the logs by hand"))
         )
-    failures: list[Finding] = []
+    failed: list[tuple[str, LogEntry]] = []
     survived: list[LogEntry] = []
     timeouts: list[LogEntry] = []
-    unquoted: list[LogEntry] = []  # the entries of the containers with no quoted panic yet
     for log in logs:
         relevant = [entry for entry in log.entries if not _name_harmless(entry, deleted_volume)]
         without_success = set(_find_unresolved_errors(relevant, volume_pattern))
@@ -122,22 +130,21 @@ def check_csi_errors_resolved(
             unresolved = _find_unresolved_errors(own, volume_pattern)
             for entry in unresolved:
                 if entry in without_success and not _is_sidecar_error_about(entry, deleted_volume):
-                    failures.append(_describe_error(log.pod, entry))
-                else:
+                    failed.append((log.pod, entry))
+                elif not _is_panic(entry):
                     survived.append(entry)
             # One quoted timeout is enough for a container.
             if not any(map(_is_timeout, unresolved)):
                 timeouts += filter(_is_timeout, own)
-            if not any(map(_is_panic, unresolved)):
-                unquoted += own
-    if failures and not any(_is_success(entry, volume_pattern) for entry in entries):
+    failures = [_describe_error(pod, entry) for pod, entry in failed]
+    if has_panic:
+        failures += _describe_panics(logs, quoted=failed)
+        failures[0] = failures[0].copy_with(
+            details=(*failures[0].details, _describe_repetition(entries))
+        )
+    elif failures and not any(_is_success(entry, volume_pattern) for entry in entries):
         raise InconclusiveError(format_findings(failures, "the logs show no success at all"))
-    return (
-        *failures,
-        *_describe_panics(unquoted),
-        *_describe_survived_errors(survived),
-        *_describe_timeouts(timeouts),
-    )
+    return (*failures, *_describe_survived_errors(survived), *_describe_timeouts(timeouts))
 
 
 def summarize_csi_logs(
@@ -282,17 +289,36 @@ def _describe_timeouts(entries: Sequence[LogEntry]) -> Iterator[Finding]:
         yield Finding(message, level=Level.WARN)
 
 
-def _describe_panics(entries: Iterable[LogEntry]) -> Iterator[Finding]:
-    """Yield a warning for each container that has logged a panic, which quotes the first one."""
-    first_by_container: dict[str, LogEntry] = {}
-    for entry in filter(_is_panic, entries):
-        first_by_container.setdefault(entry.container, entry)
-    for name, entry in sorted(first_by_container.items()):
-        message = (
-            f"{sanitize(name, _MAX_NAME_LENGTH)} logged a panic during or shortly before the test, "
-            f"at {entry.at:%H:%M:%S}: {excerpt(entry.line.text)}"
-        )
-        yield Finding(message, level=Level.WARN)
+def _describe_panics(
+    logs: Iterable[PodLog], quoted: Iterable[tuple[str, LogEntry]]
+) -> Iterator[Finding]:
+    """Yield a finding with the first panic of each container, unless one is already quoted."""
+    reported = {entry.container for _, entry in quoted if _is_panic(entry)}
+    for log in logs:
+        for entry in filter(_is_panic, log.entries):
+            if entry.container in reported:
+                continue
+            reported.add(entry.container)
+            name = sanitize(entry.container, _MAX_NAME_LENGTH)
+            yield Finding(
+                f"{name} logged a panic during or shortly before the test",
+                details=[f"at {entry.at:%H:%M:%S}: {excerpt(entry.line.text)}"],
+                identity=[f"{name} panicked: {mask_counters(entry.line.text)}"],
+                hint=_format_logs_hint(log.pod),
+            )
+
+
+def _describe_repetition(entries: Iterable[LogEntry]) -> str:
+    """Return from when a new test no longer reads the latest panic."""
+    latest = max(entry.at for entry in entries if _is_panic(entry))
+    start = latest + LOG_LOOKBACK + timedelta(seconds=1)
+    return f"once the cause is repaired, run F2.bound to F2.e again, at {start:%H:%M:%S}Z or later"
+
+
+def _format_logs_hint(pod: str) -> Diagnose:
+    """Return the command that shows the logs of one of the driver's pods."""
+    name = shlex.quote(sanitize(pod, _MAX_NAME_LENGTH))
+    return Diagnose(f"kubectl -n kube-system logs {name} --all-containers --timestamps")
 
 
 def _quote(entry: LogEntry) -> str:
@@ -310,9 +336,7 @@ def _describe_error(pod: str, entry: LogEntry) -> Finding:
         f"{pod} logged an error about the volume, and no success after it",
         details=[f"container {container} at {entry.at:%H:%M:%S}: {excerpt(entry.line.text)}"],
         identity=[f"{container} in pod {pod} logged {mask_counters(entry.line.text)}"],
-        hint=Diagnose(
-            f"kubectl -n kube-system logs {shlex.quote(pod)} --all-containers --timestamps"
-        ),
+        hint=_format_logs_hint(pod),
     )
 
 

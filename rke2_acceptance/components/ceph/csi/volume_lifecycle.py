@@ -9,7 +9,6 @@ from __future__ import annotations
 import re
 import time
 from dataclasses import dataclass, replace
-from datetime import timedelta
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from rke2_acceptance.cluster.queries.findings import (
@@ -36,6 +35,7 @@ from rke2_acceptance.cluster.queries.results import excerpt
 from rke2_acceptance.cluster.queries.subjects import Kind, Subject
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.components.ceph.csi.logs import (
+    LOG_LOOKBACK,
     count_new_restarts,
     require_no_lost_logs,
     require_no_restarts,
@@ -92,12 +92,6 @@ _MARKER_PATH: Final = f"{_MOUNT_PATH}/marker.txt"
 _RBD_DEVICE: Final = re.compile(r"/dev/(?:(?:rbd|nbd)\d+|mapper/luks-rbd-\S+)")
 
 _RUN_TOGETHER_HINT: Final = Hint("select F2.bound to F2.e together")
-LOG_LOOKBACK: Final = timedelta(minutes=10)
-"""How far before the creation of the claim the logs are read.
-
-A node whose clock lags behind the API server's writes earlier timestamps. Reading older lines is
-harmless, because the names that are searched for are unique to the run.
-"""
 
 
 @dataclass(frozen=True, slots=True)
@@ -367,10 +361,11 @@ class VolumeLifecycle:
         return combine_findings(findings, inconclusive)
 
     def list_restart_loops(self) -> Findings:
-        """Return a warning for each workload of the driver that is in a restart loop."""
-        observer = Observer(self._sandbox.cluster, self._sandbox.client)
-        loops = RestartLoops(observer, self._was_disrupted)
-        return loops.list_warnings(self._final_driver_pods.pods)
+        """Return the driver's restart loops, after waiting for those that will soon be cleared."""
+        sandbox = self._sandbox
+        loops = RestartLoops(Observer(sandbox.cluster, sandbox.client), self._was_disrupted)
+        pods = self._final_driver_pods.pods
+        return loops.check(pods, lambda: self._list_driver_pods().pods, sandbox.wait)
 
     def list_restarts_during_test(self) -> Findings:
         """Return a warning for each container that restarted between the claim and its logs."""

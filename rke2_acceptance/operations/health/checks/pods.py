@@ -17,7 +17,13 @@ from rke2_acceptance.cluster.queries.results import require_success
 from rke2_acceptance.cluster.queries.subjects import Kind, Subject
 from rke2_acceptance.common.findings.repairs import Effect
 from rke2_acceptance.common.messages.text import format_age, format_count, format_first_names
-from rke2_acceptance.components.pods.restart_loops import RestartLoops, describe_loop, keeps_exiting
+from rke2_acceptance.components.pods.restart_loops import (
+    RestartLoops,
+    compute_time_to_clear,
+    describe_clearing,
+    describe_loop,
+    keeps_exiting,
+)
 from rke2_acceptance.operations.diagnosis import causes
 from rke2_acceptance.operations.diagnosis.causes import workload_cause
 from rke2_acceptance.operations.diagnosis.sandboxes import check_sandboxes, find_blocking_events
@@ -140,35 +146,47 @@ def check_pods(ctx: HealthContext) -> Iterator[Finding]:
 
 
 def _check_ready_containers(ctx: HealthContext, pods: Iterable[PodSummary]) -> Iterator[Finding]:
-    """Warn about each Ready container that is in a restart loop. Those of a workload are merged."""
+    """Yield each Ready container that is in a restart loop. Those of a workload are merged.
+
+    They are failures until the last container of their workload is cleared, and then warnings.
+    """
     loops = RestartLoops(ctx.query(Observer), partial(was_disruption_planned, ctx))
     ahead = ctx.cluster.clock_offset
+    looping = []
+    times_to_clear: dict[str, timedelta] = {}
     for pod in pods:
         if pod.deletion_due or pod.finished:
             continue
         for container in pod.containers:
-            last_exit = container.last_state.terminated
-            if not (container.ready and container.state.running and last_exit):
+            running, last_exit = container.state.running, container.last_state.terminated
+            if not (container.ready and running and last_exit):
                 continue
             restarts = container.restart_count
             if loops.is_looping(pod.node, restarts, last_exit, ctx.now - ahead, ahead):
-                yield _build_finding(
-                    "H17.crash-loop",
-                    pod,
-                    describe_loop(container.name, pod.name, restarts, last_exit),
-                    level=Level.WARN,
-                    diagnose=(
-                        pod.kubectl("describe", "pod"),
-                        pod.format_logs_command(container, previous=True),
-                    ),
-                    subjects=_list_subjects(pod, Kind.RESTARTS),
-                    # Whoever has waived the restarts knows about this loop.
-                    waivable_as=(
-                        ("H17", str(pod)),
-                        ("H17.restarts", str(pod)),
-                        ("H17.restarts", pod.workload),
-                    ),
-                )
+                message = describe_loop(container.name, pod.name, restarts, last_exit)
+                looping.append((pod, container, message))
+                own = compute_time_to_clear(restarts, last_exit, running.started_at, ctx.now)
+                times_to_clear[pod.workload] = max(own, times_to_clear.get(pod.workload, own))
+    details = {name: (describe_clearing(time),) for name, time in times_to_clear.items() if time}
+    for pod, container, message in looping:
+        yield _build_finding(
+            "H17.crash-loop",
+            pod,
+            message,
+            level=Level.FAIL if pod.workload in details else Level.WARN,
+            details=details.get(pod.workload, ()),
+            diagnose=(
+                pod.kubectl("describe", "pod"),
+                pod.format_logs_command(container, previous=True),
+            ),
+            subjects=_list_subjects(pod, Kind.RESTARTS),
+            # Whoever has waived the restarts knows about this loop.
+            waivable_as=(
+                ("H17", str(pod)),
+                ("H17.restarts", str(pod)),
+                ("H17.restarts", pod.workload),
+            ),
+        )
 
 
 def _find_ignored_pods(ctx: HealthContext) -> dict[str, list[PodSummary]]:

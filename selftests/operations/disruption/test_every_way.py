@@ -71,7 +71,7 @@ OBSTACLES = {
     ),
     Question.DATASTORE: (
         lambda lab: add_settings(lab, SECOND, "cluster-reset: true"),
-        "would reset etcd",
+        "`cluster-reset` is set",
     ),
     Question.CONFIGURATION: (partial(configure, "node-name: other"), "register as another node"),
     Question.PREREQUISITES: (partial(configure, "resolv-conf: /etc/missing"), "/etc/missing"),

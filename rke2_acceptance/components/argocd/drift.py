@@ -342,6 +342,7 @@ class DriftDrill:
         context.planner.add_note(
             "several sources each get --revisions and --source-positions instead of --revision"
         )
+        context.planner.add_note("then, only for the Application that qualifies:")
         return DriftTarget(application, _PLACEHOLDER_TARGET, ConfigMap.placeholder())
 
     def _record_observations(self, search: TargetSearch, tracker: SelfHealTracker | None) -> None:

@@ -114,7 +114,9 @@ class Rules:
         """Return why there is no point in authorizing the gate any more, or None if there is."""
         return None
 
-    def list_alternatives(self, format_command: Callable[..., str]) -> list[str]:
+    def list_alternatives(
+        self, format_command: Callable[..., str], done_ids: Container[str]
+    ) -> list[str]:
         """Return the lines that advise what to do in place of drills for which it is too late."""
         return []
 

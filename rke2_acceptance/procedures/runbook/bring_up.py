@@ -159,13 +159,15 @@ class _BringUpRules(Rules):
             return "F6 requires a cluster without workers, but this one has workers"
         return None
 
-    def list_alternatives(self, format_command: Callable[..., str]) -> list[str]:
+    def list_alternatives(
+        self, format_command: Callable[..., str], done_ids: Container[str]
+    ) -> list[str]:
         """Return what shows the claims of phase F6 on a cluster that is in use."""
-        return [
-            f"to test a snapshot without restoring it: `{COMMAND_NAME} backup verify --help`",
-            "to test the loss of one server:",
-            format_command("--gate=C.6", "--authorize=NAME"),
-        ]
+        steps = [f"to test a snapshot without restoring it: `{COMMAND_NAME} backup verify --help`"]
+        if "C.6" not in done_ids:
+            command = format_command("--gate=C.6", "--authorize=NAME")
+            steps += ["to test the loss of one server:", command]
+        return steps
 
     def find_skippable_step(
         self, step: Step, *, is_adopted: Callable[[], bool], has_verdict: Callable[[str], bool]
@@ -246,9 +248,8 @@ class _BringUpRules(Rules):
     ) -> list[str]:
         """Return two alternative commands, each below the condition under which it is right.
 
-        The suite cannot see whether F6 was done, so the operator has to choose. The command that
-        claims less comes last, where `status` shows it as the next step. Phase D waits for phase E,
-        so both are left out on a cluster without Cilium. Phase G waits for phase D2.
+        The suite cannot see whether F6 was done, so the operator has to choose. Phase D waits for
+        phase E, so both are left out on a cluster without Cilium. Phase G waits for phase D2.
         """
         applied = [Phase.B, Phase.C, Phase.F6]
         if Part.CILIUM in add_ons:

@@ -49,7 +49,7 @@ from rke2_acceptance.records.report.remaining import (
 from rke2_acceptance.records.report.restore_summary import format_status_line
 from rke2_acceptance.records.report.rolls import format_roll_state
 from rke2_acceptance.records.report.stored_repairs import hide_stored_steps
-from rke2_acceptance.records.standing.commands import make_command_formatter
+from rke2_acceptance.records.standing.commands import is_suite_command, make_command_formatter
 from rke2_acceptance.records.standing.decision import Standing, compute_standing
 from rke2_acceptance.records.standing.drill_advice import list_due_undos
 
@@ -222,7 +222,10 @@ def _format_next_step(
     if impact := describe_impact([*advice.preparation, advice.step]):
         yield from layout.wrap_text("impact: ", f"the command below {impact}")
     for index, line in enumerate([*advice.preparation, *advice.instructions]):
-        yield from layout.wrap_text(" " * 7 if index else "first: ", line, keep_commands=True)
+        if advice.is_choice and is_suite_command(line):
+            yield f"next: {line}"
+        else:
+            yield from layout.wrap_text(" " * 7 if index else "first: ", line, keep_commands=True)
     yield f"next: {'free disk space for the log; then ' if disk_full else ''}{advice.step}"
 
 

@@ -82,6 +82,7 @@ class Advice:
     preparation: Sequence[str] = ()  # what to repair, resolve or choose
     instructions: Sequence[str] = ()  # the runbook's own manual work
     gate_ids: Sequence[str] = ()  # the open gates that the command runs
+    is_choice: bool = False  # whether a command in the preparation is just as good a next step
 
 
 def list_open_problems(statuses: Sequence[GateStatus], log: LogState) -> list[GateRecord]:

@@ -364,7 +364,7 @@ def _advise_on_due_gates(statuses: Sequence[GateStatus], log: LogState) -> Advic
     # An unfinished drill would block the adoption, so it is run first, as a gate that is due.
     if find_step_to_adopt(log) and not unfinished:
         *choice, command = list_adoption_steps(log, format_command)
-        return Advice(command, choice)
+        return Advice(command, choice, is_choice=True)
     if log.has_unknown_runbook:
         preparation = ["replace PHASE with the first phase of your own runbook"]
         return Advice(format_command("-m", "gate_PHASE"), preparation)

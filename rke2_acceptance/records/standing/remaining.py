@@ -4,8 +4,14 @@ from dataclasses import replace
 
 from rke2_acceptance.common.findings.verdicts import Verdict
 from rke2_acceptance.procedures.model.gate import Gate, Step
+from rke2_acceptance.records.applylog.state.gate_status import list_gate_statuses
 from rke2_acceptance.records.applylog.state.log_state import LogState
-from rke2_acceptance.records.standing.advice import Advice, advise_on_run, list_open_problems
+from rke2_acceptance.records.standing.advice import (
+    Advice,
+    advise_on_run,
+    find_step_to_adopt,
+    list_open_problems,
+)
 from rke2_acceptance.records.standing.commands import make_command_formatter
 from rke2_acceptance.records.standing.decision import Standing
 from rke2_acceptance.records.standing.drill_advice import needs_escalation
@@ -41,6 +47,24 @@ def list_remaining_steps(standing: Standing, log: LogState) -> list[Advice]:
         if len(rest) < len(run.statuses):
             step = advise_on_run(replace(run, statuses=rest), log, format_command)
         steps.append(step)
+    return steps
+
+
+def list_steps_instead_of_drill(log: LogState) -> list[str]:
+    """Return what to run in place of a drill that is too late, and which other drills are due."""
+    format_command = make_command_formatter(log)
+    statuses = list_gate_statuses(log)
+    done_ids = {status.gate.id for status in statuses if status.counts_as_done}
+    steps = log.rules.list_alternatives(format_command, done_ids)
+    runs = [] if find_step_to_adopt(log) else list_due_runs(statuses, log)
+    due = (status.gate for run in runs for status in run.statuses)
+    if drill_ids := list(dict.fromkeys(gate.id for gate in due if gate.drill)):
+        first = advise_on_run(runs[0], log, format_command)
+        summary = f"these drills are still due: {', '.join(drill_ids)}"
+        if first.step in steps:
+            return [summary, *steps]
+        steps += (f"{summary}. The next step is:", *first.preparation, *first.instructions)
+        steps.append(first.step)
     return steps
 
 

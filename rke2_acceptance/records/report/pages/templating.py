@@ -275,7 +275,17 @@ def render_log_page(
     step = None
     if next_step := standing.next_step:
         step = next_step.step
-        if first := [*next_step.preparation, *next_step.instructions]:
+        first = [*next_step.preparation, *next_step.instructions]
+        if next_step.is_choice:
+            step = " ".join(
+                f"`{text}`."
+                if is_suite_command(text)
+                else text
+                if text.endswith(":")
+                else f"{text}."
+                for text in (*first, step)
+            )
+        elif first:
             command = f"run `{step}`" if is_suite_command(step) else step
             text = "; ".join(first)
             step = text if text.endswith(f"{command}.") else f"{text}. Then {command}"

@@ -10,7 +10,12 @@ import os
 from pathlib import Path
 from typing import Final
 
-from rke2_acceptance.cli.arguments import list_option_values, select_options, split_positional
+from rke2_acceptance.cli.arguments import (
+    has_option,
+    list_option_values,
+    select_options,
+    split_positional,
+)
 from rke2_acceptance.cli.help import Help
 from rke2_acceptance.cli.usage import UsageError
 from rke2_acceptance.common.messages.text import quote_argument, suggest_names
@@ -59,6 +64,8 @@ def main(arguments: list[str]) -> int:
     files = words[1:]
     if words[:1] != ["verify"] or files[1:]:
         raise UsageError(f"expected `verify` and at most one file: {COMMAND_NAME} {_USAGE}")
+    if files and has_option(options, "--backup-file"):
+        raise UsageError("FILE and --backup-file both name the snapshot: choose one")
     for file in files:
         _require_readable(file)
     for mistake in check_secret_file_option("--token-file", options):

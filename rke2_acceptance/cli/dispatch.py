@@ -101,10 +101,8 @@ def _run(name: str, arguments: list[str]) -> int:
     if subcommand and wants_help(arguments):
         print(subcommand.get_help(arguments).format())
         return 0
-    for mistake in list_misread_options(arguments):
+    for mistake in (*list_misread_options(arguments), *list_overridden_options(arguments, name)):
         raise UsageError(mistake)
-    for warning in list_overridden_options(arguments, name):
-        print(f"warning: {warning}", file=sys.stderr)
     # Most command lines do not need the help, which takes time to build.
     has_short_names = any(word.partition("=")[0] in PREFIXED_OPTIONS for word in arguments)
     shared = subcommand.get_help(arguments).options if subcommand and has_short_names else ()

@@ -11,7 +11,6 @@ from itertools import pairwise
 from typing import TYPE_CHECKING, Final
 
 from rke2_acceptance.cli.arguments import list_option_values
-from rke2_acceptance.common.messages.text import quote_argument
 from rke2_acceptance.common.workstation.installation import COMMAND_NAME
 from rke2_acceptance.session.arguments.options import ALL_OPTIONS
 from rke2_acceptance.session.arguments.user_options import find_user_options
@@ -21,6 +20,8 @@ if TYPE_CHECKING:
 
 _HOST: Final = re.compile(r"(ssh://)?(\w[\w.-]{0,31}@)?\w[\w.:-]{0,99}", re.ASCII)
 _INVENTORY: Final = re.compile(r"[\w~./ -]{1,200}\.ya?ml")
+_OVERRIDABLE: Final = ("--operator", "--reports", "--lab-inventory", "--lab-nodes", "--lab-rtt")
+"""A wrapper may set these and its caller override them, since no real verdict depends on them."""
 
 
 def suggest_target(command: str, word: str) -> str:
@@ -46,17 +47,14 @@ def list_misread_options(arguments: list[str]) -> Iterator[str]:
 
 
 def list_overridden_options(arguments: list[str], command: str = "") -> Iterator[str]:
-    """Yield a warning for each option that takes one value, but was given different ones."""
+    """Yield an error for each option that takes one value, but was given different ones."""
     user_options = find_user_options(arguments)
     for name, settings in ALL_OPTIONS.items():
         is_repeatable = "action" in settings and (command, name) != ("restore", "--server")
         values = [] if is_repeatable else list_option_values(arguments, name)
-        if len(set(values)) < 2 or name in user_options:
+        if len(set(values)) < 2 or name in user_options or name in _OVERRIDABLE:
             continue
+        message = f"{name} was given more than once, but takes one value: choose one."
         if name == "--ssh":
-            yield (
-                f"--ssh was given more than once, so only {quote_argument(values[-1])} is used.\n"
-                "One server is enough, because the other nodes are discovered through it."
-            )
-        else:
-            yield f"{name} was given more than once, so only its last value is used."
+            message += "\nOne server is enough, because the other nodes are discovered through it."
+        yield message

@@ -94,8 +94,9 @@ def _load_settings(config: pytest.Config) -> Settings | None:
         settings = load_settings(Path(path))
     keys = "may have only `name`, `versions`, `images`, `health` and `limits`"
     if settings is None and option.lab:
-        advice = f"A file of settings {keys}. To simulate a cluster, use --lab-inventory."
-        sys.stderr.write(f"warning: --lab ignores {sanitize(path, 200)}. {advice}\n")
+        if invocation.is_typed(config, "--inventory"):
+            advice = f"A file of settings {keys}. To simulate a cluster, use --lab-inventory."
+            raise pytest.UsageError(f"--lab would ignore {sanitize(path, 200)}. {advice}")
     elif settings is None:
         if option.ssh:
             raise pytest.UsageError(

@@ -111,8 +111,11 @@ def test_mistakes_are_refused_with_advice(command, line, expected):
     assert expected in output
 
 
-def test_a_repeated_option_warns_unless_it_is_repeatable(command):
-    assert "only `b` is used" in command("health --ssh a --ssh=b")[1]
+def test_a_repeated_option_is_refused_unless_it_is_repeatable(command):
+    status, output, arguments = command("health --ssh a --ssh=b")
+    assert (status, arguments) == (4, None)
+    assert "One server is enough" in output
+    assert command("health --operator=a --operator=b")[1] == ""
     assert "--to was given more than once" in command("upgrade before --to=1 --to=2")[1]
     assert command("health --ssh a --ssh a --check=H1 --check=H2")[1] == ""
     assert "--server was given more" in command("restore before --server=a --server=b")[1]

@@ -53,6 +53,7 @@ if TYPE_CHECKING:
 EXIT_BROKEN_LOG: Final = 1
 EXIT_NO_LOG: Final = 2
 EXIT_INTERRUPTED: Final = 130
+EXIT_REFUSED: Final = 4
 
 _MAX_ANCHOR_FILE_BYTES: Final = 16 << 20
 """The most that is read of an `--anchors` file, which may be a pipe."""
@@ -73,6 +74,11 @@ def main(arguments: Sequence[str] | None = None) -> int:
     if unknown:
         # argparse would report these for `log`, whose help lists no options.
         options.parser.error(f"unrecognized arguments: {' '.join(unknown)}")
+    if options.inventory and not _has_only_settings(options.inventory):
+        for name in filter(vars(options).get, ("lab", "lab_inventory", "ssh")):
+            other = f"--{name.replace('_', '-')}"
+            message = f"ERROR: {other} and --inventory both name a cluster: choose one"
+            return _write_output(CommandOutput(EXIT_REFUSED, [message], sys.stderr))
     try:
         return _write_output(_run_command(options))
     except (LedgerError, UnknownExampleError) as error:
@@ -264,7 +270,7 @@ def _run_if_verified(
 def _find_cluster_directories(options: argparse.Namespace) -> list[Path]:
     """Return the directory of the named cluster, or those of all clusters that may be meant."""
     cluster: str | None = options.cluster
-    inventory = None if options.lab else options.inventory
+    inventory = options.inventory
     if cluster is None and inventory and not _has_only_settings(inventory):
         cluster = _read_cluster_name(inventory)
     if options.reports == "":

@@ -124,7 +124,7 @@ def _monitor_health(config: pytest.Config) -> Generator[None, int, int]:
 def pytest_collection_finish(session: pytest.Session) -> None:
     """Leave out the checks that do not apply, once the session has selected its tests."""
     stash = session.config.stash
-    _report_missing_gates(session)
+    _refuse_missing_gates(session)
     if CLUSTER in stash and any(
         item.get_closest_marker("health_check") for item in stash.get(SELECTED_ITEMS, ())
     ):
@@ -133,15 +133,15 @@ def pytest_collection_finish(session: pytest.Session) -> None:
         deselect_inapplicable_checks(session)
 
 
-def _report_missing_gates(session: pytest.Session) -> None:
-    """Refuse a run whose options exclude each other, or warn if it still has other tests."""
+def _refuse_missing_gates(session: pytest.Session) -> None:
+    """Refuse a run in which one option keeps the gates that another has asked for from running."""
     reason = settings.explain_missing_gates(session.config)
     if not reason or session.testsfailed:
         return
     if not session.items:
         raise pytest.UsageError(reason)
-    if session.config.option.gate:
+    if session.config.option.gate and invocation.is_typed(session.config, "--gate"):
         from rke2_acceptance.session.marks import get_gate
 
         if not any(map(get_gate, session.items)):
-            sys.stderr.write(f"warning: {reason}\n")
+            raise pytest.UsageError(reason)

@@ -116,6 +116,25 @@ class ServerPorts(Observer):
         return self.blocked.subquery(self.cluster.control_planes, ports)
 
     @query
+    def cut_off_from_supervisors(self, agent: Node) -> Query[Findings]:
+        """Return the findings about the supervisor's port if the agent reaches it on no server."""
+        number = self.cluster.network.supervisor_port
+        closed = yield or_unknown(self._probe_from(agent, self.cluster.limits.connect))
+        if isinstance(closed, Unknown):
+            return ()
+        ports = [port for port in closed if port.number == number]
+        if len(ports) < sum(not node.unreachable_reason for node in self.cluster.control_planes):
+            return ()
+        retries = yield {port: or_unknown(self._retry_if_listening(agent, port)) for port in ports}
+        if any(isinstance(retry, Unknown) or retry is TcpResult.OPEN for retry in retries.values()):
+            return ()
+        return tuple(
+            describe_blocked_port(port, {agent.name: retry})
+            for port, retry in retries.items()
+            if retry is not None
+        )
+
+    @query
     def blocked(
         self, sources: Sequence[Node], only: Collection[int] = (), *, is_quick: bool = False
     ) -> Query[Findings]:
@@ -248,6 +267,12 @@ def drop_unmeasured(findings: Findings, leave_unchecked: Callable[[str, str], No
         reason = Finding(unknown[0].observed, where=unknown[0].where)
         leave_unchecked("some connections to the servers' ports", reason)
     return tuple(finding for finding in findings if finding not in unknown)
+
+
+def escalate(warnings: Findings, blocked: Findings) -> Findings:
+    """Return the blocked ports that were measured as failures, and then the other warnings."""
+    failures = [finding for finding in map(Finding, blocked) if finding.level is Level.FAIL]
+    return (*failures, *(warning for warning in warnings if warning not in failures))
 
 
 def require_open_ports(

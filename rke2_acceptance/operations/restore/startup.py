@@ -17,7 +17,7 @@ from rke2_acceptance.cluster.queries.results import Unknown
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.common.messages.text import format_first_names
 from rke2_acceptance.components.nodes.private_files import PrivateFiles
-from rke2_acceptance.components.nodes.server_ports import drop_unmeasured
+from rke2_acceptance.components.nodes.server_ports import ServerPorts, drop_unmeasured, escalate
 from rke2_acceptance.components.nodes.setting_keys import FORMS, Form, get_component_flags
 from rke2_acceptance.components.nodes.setting_values import describe_value
 from rke2_acceptance.components.nodes.start_rules.each_node import check_nodes
@@ -229,12 +229,18 @@ def _format_changed_flags(key: str, new: ConfigValues, old: ConfigValues) -> str
 
 
 def check_server_ports(ctx: RestoreContext) -> Query[Findings]:
-    """Return a warning for each port that still listens, but that a node could not rejoin at."""
+    """Return a finding for each port that still listens, but that a node could not rejoin at.
+
+    Only etcd's ports are failures, because no server rejoins without them.
+    """
     nodes = tuple(state.node for state in list_nodes_to_start(ctx))
     # A server that is declared off must not be contacted.
     present = Context(replace(ctx.cluster, nodes=nodes), ctx.client, ctx.check, ctx.now, ctx.facts)
     disruption = Disruption(nodes, DisruptionKind.RESET, probes_all_agents=False)
     findings = yield from measure(present, disruption, Question.PORTS, POLICIES[Caller.RESTORE])
-    return drop_unmeasured(
+    warnings = drop_unmeasured(
         findings, lambda portion, reason: ctx.warn(f"{portion} were not checked: {reason}")
     )
+    if not warnings:
+        return ()
+    return escalate(warnings, (yield present.query(ServerPorts).blocked_for_etcd.subquery()))

@@ -6,12 +6,17 @@ from dataclasses import replace
 from functools import partial
 from typing import TYPE_CHECKING, Any
 
+from rke2_acceptance.cluster.inventory.cluster import Role
 from rke2_acceptance.cluster.queries.findings import (
     Finding,
     Findings,
+    Fix,
     Level,
 )
-from rke2_acceptance.components.nodes.server_ports import ServerPorts, drop_unmeasured
+from rke2_acceptance.common.findings.repairs import Effect
+from rke2_acceptance.common.messages.text import join_abbreviated
+from rke2_acceptance.components.control_plane.servers import Servers
+from rke2_acceptance.components.nodes.server_ports import ServerPorts, drop_unmeasured, escalate
 from rke2_acceptance.drills.health import DisruptionKind
 from rke2_acceptance.operations.disruption.assessment import measure
 from rke2_acceptance.operations.disruption.model import Disruption, Question
@@ -99,13 +104,36 @@ def check_ports(roll: RollContext) -> Query[Findings]:
     """Return a finding for each port of a server that is closed to new connections.
 
     It is a failure only if a working etcd member is to restart while one of etcd's ports is
-    blocked. A broken member must not be kept from its repair.
+    blocked, or an agent that reaches no supervisor. A broken member must not be kept from its
+    repair.
     """
     findings = yield from measure_for_roll(roll, Question.PORTS)
     warnings = drop_unmeasured(findings, roll.leave_unchecked)
-    if not warnings or not roll.node.runs_etcd or may_be_broken(roll):
-        return warnings
+    if not warnings:
+        return ()
     # The same probes have just been sent, so their results come from the cache.
-    for_etcd = yield roll.query(ServerPorts).blocked_for_etcd.subquery()
-    failures = [finding for finding in for_etcd if finding.level is Level.FAIL]
-    return (*failures, *(warning for warning in warnings if warning not in failures))
+    ports = roll.query(ServerPorts)
+    if roll.node.role is Role.WORKER:
+        blocked = yield ports.cut_off_from_supervisors.subquery(roll.node)
+        others = (warning for warning in warnings if warning not in blocked)
+        return (_describe_cut_off_agent(roll, blocked), *others) if blocked else warnings
+    if not roll.node.runs_etcd:
+        return warnings
+    if may_be_broken(roll):
+        votes = yield roll.query(Servers).votes.subquery()
+        if not votes.get(roll.node.name):
+            return warnings
+    return escalate(warnings, (yield ports.blocked_for_etcd.subquery()))
+
+
+def _describe_cut_off_agent(roll: RollContext, blocked: Findings) -> Finding:
+    """Return the finding about an agent to which these servers' supervisors are closed."""
+    port = roll.cluster.network.supervisor_port
+    servers = [Finding(finding).where for finding in blocked]
+    return Finding(
+        f"{roll.node.name} reaches RKE2's supervisor on no server, so it could not rejoin",
+        where=roll.node.name,
+        details=[f"new connections to TCP {port} of {join_abbreviated(servers)} fail"],
+        diagnose=[f"on {name}: sudo nft list ruleset" for name in (roll.node.name, servers[0])],
+        fix=[Fix(f"allow TCP {port} to the servers in every firewall on the way", Effect.HARMLESS)],
+    )

@@ -233,14 +233,16 @@ class _Comparison:
         if record is None or not record.desired:
             return
         if record.is_pod_group:
-            if any(node in self.passed_nodes for node in record.nodes):
-                observed = f"the pods of {key} have not come back since their node was changed"
+            if self.passed_nodes.isdisjoint(record.nodes):
+                return
+            observed = f"the pods of {key} have not come back since their node was changed"
+        else:
+            change = "no longer exists" if self._is_deleted(key) else "is scaled to 0"
+            observed = f"{_describe(key)} {change}"
+        if not self._is_platform_workload(key):
+            if record.is_pod_group:
                 yield self._build_finding(key, observed).copy_with(level=Level.WARN)
             return
-        if not self._is_platform_workload(key):
-            return
-        change = "no longer exists" if self._is_deleted(key) else "is scaled to 0"
-        observed = f"{_describe(key)} {change}"
         successors = self._list_successors(key, record)
         available = [name for name in successors if self.states[name].is_complete]
         # A removal that was accepted before a node need not be accepted again in `after`.

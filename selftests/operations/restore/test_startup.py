@@ -3,6 +3,7 @@
 import pytest
 
 from rke2_acceptance.components.nodes.setting_values import reduce_settings
+from rke2_acceptance.lab.components.nodes.start_faults import inject_closed_port
 from rke2_acceptance.lab.components.rolls.installer import install_rke2
 from rke2_acceptance.lab.model.host import LinkState
 from rke2_acceptance.operations.restore.startup import describe_changes_since_snapshot
@@ -102,3 +103,15 @@ def test_a_node_that_did_not_answer_before_is_checked_before_its_start(lab, name
     assert "/etc/missing.conf" in refusal
     assert f'--accept="startup {name}: REASON"' in refusal
     assert {words[0] for words in lab.accept(f"startup {name}").steps} == {name}
+
+
+@pytest.mark.parametrize(("port", "is_stopped"), [(2379, True), (2380, True), (6443, False)])
+def test_a_blocked_port_of_etcd_stops_the_restore_until_it_is_accepted(lab, port, is_stopped):
+    lab.set_limits(connect=0.01)
+    inject_closed_port(lab.world, SECOND, port)
+    result = lab.before()
+    assert list(result.failures) == ["startup"] * is_stopped
+    if is_stopped:
+        assert f"listens on TCP {port}" in result.text
+        assert '--accept="startup: REASON"' in result.text
+        assert not lab.before(accepted={"startup": "the restart opens it"}).failures

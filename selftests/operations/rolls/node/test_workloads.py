@@ -276,6 +276,15 @@ def test_a_deleted_workload_of_a_platform_namespace_needs_an_acceptance():
     assert steps.check([]) == ""
 
 
+@pytest.mark.parametrize(("namespace", "is_stopped"), [("db", True), ("argocd", False)])
+def test_only_the_platform_may_not_lose_an_operators_last_pod(namespace, is_stopped):
+    steps = Steps(database(A), replace(CLUSTER, platform_namespaces=(namespace,)))
+    steps.pass_first_agent(database(A))
+    assert ("db/orders have not come back" in steps.check([])) is is_stopped
+    steps.roll.accepted["next.workloads=db/orders"] = "it was retired"
+    assert steps.check([]) == ""
+
+
 @pytest.mark.parametrize(
     ("target", "is_retired"),
     [("1.30.8", False), ("1.30.9", True), ("1.31.4", False), ("1.31.5", True), ("1.33.0", True)],

@@ -1,4 +1,4 @@
-"""A blocked port stops an etcd server that could not rejoin, and only warns any other node."""
+"""A blocked port stops an etcd server or an agent that could not rejoin, and otherwise warns."""
 
 import pytest
 
@@ -54,10 +54,41 @@ def test_a_node_without_etcd_may_go(lab):
         assert bool(measure(lab, node.name)[0]) is node.runs_etcd, node.name
 
 
-def test_resume_excuses_only_a_server_that_has_begun(lab):
+def close_supervisors(lab, *, but=0):
+    """Block the supervisor's port on all servers but some, and return an agent's name."""
+    for server in lab.cluster.control_planes[but:]:
+        lab.apply(fault("port-closed", node=server.name, port=9345))
+    return lab.cluster.workers[0].name
+
+
+def test_an_agent_that_reaches_no_supervisor_may_not_go(lab):
+    agent = close_supervisors(lab)
+    (failure,), warnings = measure(lab, agent)
+    assert f"{agent} reaches RKE2's supervisor on no server" in failure
+    assert not warnings
+
+
+def test_an_agent_that_reaches_one_supervisor_may_go(lab):
+    failures, warnings = measure(lab, close_supervisors(lab, but=1))
+    assert warnings
+    assert not failures
+
+
+@pytest.mark.thorough
+def test_the_stop_of_an_agent_can_be_accepted(lab):
+    agent = close_supervisors(lab)
+    result = lab.run_step("next", agent, gates=["next.rejoin"], limits=LIMITS)
+    assert f"--accept='next.rejoin={agent}: REASON'" in result.failures["next.rejoin"]
+    lab.create_roll(RollKind.RESTART, accepted={f"next.rejoin={agent}": "the reboot opens it"})
+    assert not lab.run_step("next", agent, gates=["next.rejoin"], limits=LIMITS).failures
+
+
+def test_resume_excuses_only_a_server_that_has_begun_and_does_not_vote(lab):
     lab.apply(fault("port-closed", node=PEER, port=2380))
     assert measure(lab, resume=True)[0]
     lab.record(EventType.RESERVED, SERVER)
+    assert measure(lab, resume=True)[0]
+    lab.apply(fault("etcd-member-down", node=SERVER))
     failures, (warning,) = measure(lab, resume=True)
     assert not failures
     assert "TCP 2380" in warning

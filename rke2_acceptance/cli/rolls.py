@@ -77,13 +77,14 @@ def to_pytest_arguments(command: str, arguments: list[str]) -> list[str]:
         options.append(f"--rke2-kind={positional.pop(0)}")
     action, *names = positional or [""]
     if action not in ACTIONS:
+        offered = _list_steps(command)
         similar = (
-            f"before {action}" if action in MAINTENANCE_KINDS else find_similar(action, ACTIONS)
+            f"before {action}" if action in MAINTENANCE_KINDS else find_similar(action, offered)
         )
         raise UsageError(
             (f"{quote_argument(action)} is not a step. " if action else f"{command} needs a step. ")
             + (f"Did you mean `{COMMAND_NAME} {command} {similar}`?\n" if similar else "")
-            + f"The steps are {', '.join(ACTIONS)}; see `{COMMAND_NAME} {command} --help`."
+            + f"The steps are {', '.join(offered)}; see `{COMMAND_NAME} {command} --help`."
         )
     if any(option.startswith("-m") for option in options):
         raise UsageError(f"`{command} {action}` selects its gates itself, so leave out -m")
@@ -106,12 +107,16 @@ def to_pytest_arguments(command: str, arguments: list[str]) -> list[str]:
     return ["-m", f"{command}_{action}", *nodes, *options]
 
 
+def _list_steps(command: str) -> list[str]:
+    """Return the steps of `upgrade` or of `maintenance`."""
+    return [name for name in ACTIONS if name != "check" or command == "upgrade"]
+
+
 def _describe(command: str, action: str | None) -> Help:
     """Return the help of one step or of all steps."""
     arguments = _ARGUMENTS | {"before": _BEFORE_ARGUMENTS[command]}
     steps = {name: f"{name} {arguments.get(name, '')}".strip() for name in ACTIONS}
-    offered = [name for name in ACTIONS if name != "check" or command == "upgrade"]
-    actions = [action] if action else offered
+    actions = [action] if action else _list_steps(command)
     hidden = {"--kind", "--node", *(["--to"] if command == "maintenance" else [])}
     if not action:
         # The overview has to fit on one screen.

@@ -181,7 +181,10 @@ def format_unknown_command(word: str) -> str:
     elif check := find_check(word):
         suggestion = f"health {check.name}"
     else:
-        suggestion = commands.get(find_similar(word, commands) or "", "")
+        # `restore` replaces etcd's data, so only a slip of the fingers is taken for it.
+        similar = find_similar(word, commands) or ""
+        is_guess = similar == "restore" and not find_similar(word, [similar], cutoff=0.8)
+        suggestion = "" if is_guess else commands.get(similar, "")
     problem = f"{quote_argument(word)} is neither a command nor an existing path."
     if suggestion:
         return f"{problem} Did you mean `{COMMAND_NAME} {suggestion}`?"

@@ -7,7 +7,7 @@ import pytest
 
 from rke2_acceptance.common.findings.verdicts import Verdict
 from rke2_acceptance.common.workstation.installation import COMMAND
-from selftests.session.suite import environment
+from selftests.session.suite import environment, suite
 
 
 @pytest.mark.parametrize("word", ["report", "reprot", "html"])
@@ -48,3 +48,21 @@ def test_a_mistyped_marker_gets_a_suggestion_and_no_advice_to_run_pytest(tmp_pat
     assert result.returncode == 4
     assert "Did you mean gate_c? `rke2-acceptance --markers`" in result.stderr
     assert "pytest --markers" not in result.stderr
+
+
+@pytest.mark.parametrize(("word", "is_suggested"), [("reset", False), ("restor", True)])
+def test_only_a_typing_mistake_leads_to_a_restore(command, word, is_suggested):
+    status, output, _ = command(word)
+    assert status == 4
+    assert ("`rke2-acceptance restore`" in output) == is_suggested
+
+
+@pytest.mark.parametrize(("name", "first"), [("upgrade", "check"), ("maintenance", "before")])
+def test_an_error_lists_only_the_steps_that_exist(command, name, first):
+    assert f"The steps are {first}," in command(f"{name} zzz")[1]
+
+
+@pytest.mark.thorough
+def test_k_matches_the_printed_names_of_health_checks():
+    text = suite("--lab", "-m", "health", "-k", "certificate", "--collect-only", "-q").text
+    assert text.count("::test_") == 4

@@ -42,6 +42,11 @@ _NAME_MISMATCH = "certificate is not valid for"  # Python's words for a name or 
 # RKE2 creates this Secret in every cluster. A single object is read from etcd and decrypted,
 # whereas a list may come from the API server's cache.
 _SECRET_PATH = "/api/v1/namespaces/kube-system/secrets/rke2-serving"
+API_CLIENT_OPTIONS = (
+    f"--cacert {TLS}/server-ca.crt"
+    f" --cert {TLS}/client-kube-apiserver.crt --key {TLS}/client-kube-apiserver.key"
+)
+"""The options with which curl logs in to a server's own API server."""
 
 
 class _ApiVersion(JsonModel, frozen=True):
@@ -148,8 +153,7 @@ def build_local_readyz_command(cluster: Cluster, host: str, path: str = "/readyz
     no_proxy = "" if cluster.has(Part.RUNBOOK_SITE) else " --noproxy '*'"
     return HostCommand(
         host,
-        f"sudo -n curl -s --max-time 5 --cacert {TLS}/server-ca.crt"
-        f" --cert {TLS}/client-kube-apiserver.crt --key {TLS}/client-kube-apiserver.key"
+        f"sudo -n curl -s --max-time 5 {API_CLIENT_OPTIONS}"
         f"{no_proxy} -w '\\n%{{http_code}}' https://127.0.0.1:{cluster.network.api_port}{path}",
         cluster.limits.command,
     )

@@ -34,7 +34,7 @@ async def curl(call: Invocation) -> int:
     """Emulate `curl [OPTIONS] URL`."""
     options = call.parse_options(
         "-s|--silent|--no-progress-meter -S|--show-error -k|--insecure -f|--fail --fail-with-body "
-        "-I|--head -i|--include -L -g -q -v --http1.1",
+        "-I|--head -i|--include -L -g -q -v --http1.1 --fail-early",
         "-m|--max-time --connect-timeout --noproxy --cacert --cert|-E --key -w|--write-out "
         "-o|--output -H|--header -X|--request --speed-limit --speed-time -K --connect-to",
         "curl: option {flag}: is unknown" + _HELP_HINT,
@@ -44,9 +44,17 @@ async def curl(call: Invocation) -> int:
         return call.fail("curl: (2) no URL specified" + _HELP_HINT, 2)
     if options.positional[0].startswith(RELEASES_URL) and "-o" in options:
         return download_release_file(call, options.positional[0], options.values["-o"])
-    code = 0
+    for url in options.positional:
+        if await _transfer(call, options, url) and "--fail-early" in options:
+            break
+    return call.rc
+
+
+async def _transfer(call: Invocation, options: ParsedOptions, url: str) -> int:
+    """Request one URL, write the response and the write-out, and return curl's exit status."""
+    code = call.rc = 0
     try:
-        response = await _fetch(call, options, options.positional[0])
+        response = await _fetch(call, options, url)
         code = response.status
         _write_response(call, options, response)
     except _CurlError as error:

@@ -21,7 +21,9 @@ from rke2_acceptance.lab.model.host import Host
 from rke2_acceptance.lab.model.world import World
 from rke2_acceptance.lab.tools.call import Invocation, UsageError
 
-_NODE_PROXY_PATTERN: Final = re.compile(r"api/v1/nodes/([^/]+)/proxy/(metrics|stats/summary)")
+_NODE_PROXY_PATTERN: Final = re.compile(
+    r"api/v1/nodes/([^/]+)/proxy/(healthz|metrics|stats/summary)"
+)
 _ETCD_BOUNDS: Final = (*(0.001 * 2**power for power in range(14)), "+Inf")
 _API_SERVER_METRICS: Final = """\
 # TYPE apiserver_request_total counter
@@ -154,8 +156,8 @@ def serve_metrics(world: World, host: Host, path: str) -> ApiResponse | None:
         return build_failure_response(
             503, "ServiceUnavailable", f"error trying to reach service: {refused}"
         )
-    if endpoint == "metrics":
+    if endpoint != "stats/summary":
         started = (node and node.kubelet_started_at) or world.seed.created_at
         metrics = f"{_KUBELET_METRICS}process_start_time_seconds {started.timestamp():.2f}\n"
-        return ApiResponse(200, metrics, PLAIN_TEXT_CONTENT_TYPE)
+        return ApiResponse(200, metrics if endpoint == "metrics" else "ok", PLAIN_TEXT_CONTENT_TYPE)
     return build_json_response(200, {"node": {"nodeName": name}, "pods": []})

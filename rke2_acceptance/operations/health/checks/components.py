@@ -41,6 +41,7 @@ from rke2_acceptance.operations.health.api_findings import (
     leave_out_if_not_forwarded,
     needs_api,
 )
+from rke2_acceptance.operations.health.checks.tunnels import check_tunnels
 from rke2_acceptance.operations.health.checks.vip import check_one_holder
 from rke2_acceptance.operations.health.evictions import check_evictions, group_evicted_pods
 from rke2_acceptance.operations.health.rates import (
@@ -130,15 +131,19 @@ def query_endpoint_metrics(ctx: HealthContext) -> Metrics:
 @needs_api
 def check_kubelets(ctx: HealthContext) -> Iterator[Finding]:
     """Yield the Ready nodes whose kubelet is unreachable from the API server, or in trouble."""
-    reachable = 0
+    reachable = set()
     evicted = group_evicted_pods(ctx)
     if not any(node.is_ready for node in get_nodes(ctx).values()):
         ctx.leave_out("the kubelets", not_checked_because("no node is Ready"))
         return
+    # This comes first, so that its commands are sent together with the first kubelets' requests.
+    tunnels = list(check_tunnels(ctx))
     for name, result in query_kubelets(ctx, "metrics", ctx.hosts, _KUBELET_SERIES):
-        reachable += isinstance(result, HttpResponse) and result.status == 200
+        if isinstance(result, HttpResponse) and result.status == 200:
+            reachable.add(name)
         yield from ctx.isolate(name, _check_kubelet(ctx, name, result, evicted.get(name, [])))
-    ctx.record(Measurement("reachable_kubelets", reachable))
+    ctx.record(Measurement("reachable_kubelets", len(reachable)))
+    yield from {finding.id: finding for finding in tunnels if finding.where in reachable}.values()
 
 
 def _check_kubelet(

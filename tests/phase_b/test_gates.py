@@ -20,7 +20,7 @@ from rke2_acceptance.components.nodes.readiness import (
     check_nodes_match_inventory,
     summarize_ready_states,
 )
-from rke2_acceptance.components.nodes.rke2 import Rke2, check_rke2_config
+from rke2_acceptance.components.nodes.rke2 import Rke2, check_rke2_config, list_config_warnings
 from rke2_acceptance.components.vip.design import check_keepalived_config, list_keepalived_warnings
 
 from ..helpers import (
@@ -210,7 +210,9 @@ def test_rke2_is_configured_as_the_facts_say(rke2: Rke2, cluster: Cluster, recor
     fixed = rke2.fixed_settings()
     if fixed.left_out:
         record("left_out", fixed.left_out)
-    require_no_findings(check_rke2_config(rke2.configuration(), cluster, fixed))
+    configuration = rke2.configuration()
+    record_warnings(record, list_config_warnings(configuration, cluster))
+    require_no_findings(check_rke2_config(configuration, cluster, fixed))
     record(
         "observed",
         f"On {join_words(servers)}, RKE2's CNI, networks, TLS names and `server` setting agree "

@@ -109,6 +109,11 @@ class EndpointProbe:
     pending: tuple[str, ...] = ()
     probed_at: datetime | None = None
 
+    @property
+    def has_working_protocol(self) -> bool:
+        """Return whether one of the two probes has succeeded, which shows that packets arrive."""
+        return len(self.failed) + len(self.pending) < 2
+
 
 @dataclass(frozen=True, slots=True)
 class AgentHealth:

@@ -1,7 +1,7 @@
 """Compares the address at which Cilium reaches each node with that of its Node (E.5 and H25).
 
-An agent that starts while its host has the VIP can publish the VIP as the node's address. Once the
-VIP has moved, the other nodes send this node's traffic to the wrong host.
+An agent copies its Node's address when it starts. If that address changes later, the other nodes
+can go on sending this node's traffic to the old one.
 """
 
 from __future__ import annotations

@@ -14,6 +14,7 @@ from rke2_acceptance.cluster.queries.findings import (
     Findings,
     Fix,
     Hint,
+    Level,
     check_all,
     combine_findings,
 )
@@ -280,6 +281,24 @@ def check_rke2_config(
     return check_all(
         lambda: permanent,
         lambda: configuration.applied.combine_node_findings(findings, unknown, NO_HINT),
+    )
+
+
+def list_config_warnings(configuration: Rke2ClusterConfig, cluster: Cluster) -> Findings:
+    """Return a warning for each server that advertises the VIP as its own address."""
+    vip = str(cluster.network.vip)
+    return tuple(
+        Finding(
+            f"RKE2's advertise-address is the VIP {vip}. Agents open their tunnels to that "
+            "address, so `kubectl logs` and `exec` fail through a server that does not hold it",
+            where=settings.node,
+            hint=Fix("remove `advertise-address` from the role's variables", Effect.HARMLESS),
+            level=Level.WARN,
+        )
+        for settings in configuration.settings
+        if not isinstance(settings.values, Unknown)
+        for value in settings.values.get("advertise-address", ())
+        if _normalize_address(value, ip_address) == vip
     )
 
 

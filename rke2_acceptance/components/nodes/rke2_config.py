@@ -32,7 +32,7 @@ if TYPE_CHECKING:
 
 CONFIG_PATH: Final = f"{RKE2_CONFIG}/config.yaml"
 RETAINED_CONFIG_KEYS: Final = frozenset(
-    {"cni", "cluster-cidr", "service-cidr", "tls-san", "server", "etcd-s3"}
+    {"advertise-address", "cni", "cluster-cidr", "service-cidr", "tls-san", "server", "etcd-s3"}
 )
 """The keys that the runbook's gates read."""
 _CREDENTIALS_BY_VARIABLE: Final = {

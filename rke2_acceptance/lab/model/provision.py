@@ -302,6 +302,8 @@ def provision_base_system(host: Host) -> None:
     files.add_file("/etc/hostname", f"{host.name}\n".encode())
     files.add_file("/etc/machine-id", f"{host.machine_id}\n".encode(), 0o444)
     files.add_file("/proc/sys/kernel/random/boot_id", lambda: host.boot_id.encode() + b"\n", 0o444)
+    for name in _KERNEL_PARAMETERS:
+        files.add_file(f"/proc/sys/{name.replace('.', '/')}", b"0\n")
     files.add_file("/etc/os-release", _OS_RELEASE.encode())
     files.add_file("/etc/hosts", f"127.0.0.1 localhost\n127.0.1.1 {host.name}\n".encode())
     files.add_file("/sys/fs/cgroup/cgroup.controllers", b"cpuset cpu io memory pids\n", 0o444)

@@ -25,7 +25,7 @@ from rke2_acceptance.components.nodes.restore_guard import (
     RestoreGuards,
     describe_drill_mark,
 )
-from rke2_acceptance.components.nodes.setting_keys import get_items, get_value
+from rke2_acceptance.components.nodes.setting_keys import FORMS, get_items, get_value
 from rke2_acceptance.components.nodes.start_rules.each_node import list_findings
 from rke2_acceptance.components.nodes.start_rules.host_rules import check_host
 from rke2_acceptance.components.nodes.start_rules.node_password import check_password_not_empty
@@ -269,6 +269,11 @@ class Preflight:
         for path in machine.unchecked_drop_ins:
             reason = "RKE2 will read it too; remove it, or name a copy in another --node-config"
             self._skip(f"the drop-in {path}", machine.name, reason)
+        if keys := sorted(
+            key for key in machine.host.values if key.endswith("-arg") and key in FORMS
+        ):
+            reason = "only a few are known, and a component exits at a flag that it does not have"
+            self._skip(f"the flags in {', '.join(keys)}", machine.name, reason)
 
     def _find_etcd_server(self) -> Machine | None:
         """Return a server whose etcd should answer, if there is one."""

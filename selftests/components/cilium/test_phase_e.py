@@ -162,3 +162,17 @@ def test_kube_proxy_is_required_unless_the_inventory_disables_it(gate_id):
     world.cluster = replace(world.cluster, disabled=frozenset({Part.KUBE_PROXY}))
     outcome = run_gate(world, gate_id, standing=BEFORE).expect("PASS")
     assert list(outcome.facts["left_out"]) == ["kube-proxy"]
+
+
+@pytest.mark.parametrize(
+    ("failed", "working"),
+    [(["http"], "pings"), (["icmp"], "TCP connections"), (["http", "icmp"], "")],
+)
+def test_only_a_tunnel_that_carries_nothing_is_to_be_opened(failed, working):
+    world = build_cilium_world()
+    probe = world.views["cilium-0"]["nodes"][1]["health-endpoint"]["primary-address"]
+    for protocol in failed:
+        probe[protocol] = probe[protocol] | {"status": "Connection timed out"}
+    text = run_gate(world, "E.5").expect("FAIL").text
+    assert ("allow UDP 8472" in text) == (not working)
+    assert (f"{working} cross the tunnel" in text) == bool(working)

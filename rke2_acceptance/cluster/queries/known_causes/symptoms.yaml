@@ -27,6 +27,13 @@ etcd-peers-unreachable:
   source: etcd-io/etcd:server/etcdserver/api/rafthttp/probing_status.go
   is_symptom: true
   can_follow_from_closed_port: true
+  if_ports_are_open: etcd-peers-listen
+# No line shows this one. It replaces the advice to start servers that are measured to run.
+etcd-peers-listen:
+  meaning: this server's etcd does not get through to a member, although the other servers accept its connections
+  repair: Compare the address that its log names with those of the servers. If it is on an interface that they do not share, its server has joined without the right `node-ip`. If it is a former server's, etcd's data still lists that member. Otherwise check the MTU between the servers. Do not remove a member or reset the cluster.
+  effects: [harmless]
+  source: etcd-io/etcd:server/etcdserver/api/rafthttp/probing_status.go
 etcd-slow-disk:
   match: ['slow fdatasync', 'overloaded likely from slow disk']
   meaning: etcd is delayed by a slow disk or an overloaded host
@@ -116,6 +123,7 @@ etcd-no-leader:
   source: etcd-io/raft:raft.go
   is_symptom: true
   can_follow_from_closed_port: true
+  if_ports_are_open: etcd-peers-listen
 etcd-unresponsive:
   match: ['(retrying of unary invoker.*handshake failed|reconcile with local datastore): context deadline exceeded']
   other_line: 'failed to test (data store|etcd)|local (etcd|datastore)'

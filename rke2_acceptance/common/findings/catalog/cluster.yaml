@@ -343,6 +343,13 @@ H20.claim:
     one, restore its PersistentVolume.
   effects: [changes-etcd]
 
+H20.resize:
+  policy: []
+  meaning: A claim's volume cannot be expanded or modified as requested.
+  limit: It only warns, once the error is {transition} s old.
+  repair: Correct the quoted error. The storage driver then tries again.
+  effects: [changes-etcd]
+
 H20.volume:
   policy: []
   meaning: A PersistentVolume has failed or is still Pending.
@@ -664,8 +671,10 @@ H33.disruption-budget:
 
 H34.unreachable:
   policy: [caused-by-restart]
-  meaning: The API server cannot reach a kubelet, so logs and exec fail for its pods.
-  limit: A kubelet must answer within {kubelet_request} s.
+  meaning: An API server cannot reach a kubelet, so logs and exec fail for its pods.
+  limit: >-
+    A kubelet must answer within {kubelet_request} s. With SSH, each server's own API server is also
+    tried, with up to 16 nodes.
   diagnose: >-
     Check that the kubelet runs, that the node reaches every server on TCP 9345, and that TCP 10250
     is open between the nodes.

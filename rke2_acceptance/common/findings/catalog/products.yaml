@@ -5,8 +5,8 @@ H24.vip:
   meaning: keepalived's VIP is on no server, on several, or on the wrong node.
   limit: Exactly one server must hold it.
   repair: >-
-    If several servers hold the VIP, allow VRRP (IP protocol 112) between them. Otherwise check
-    keepalived and its check script on the VIP's intended holder.
+    If several servers hold the VIP, allow VRRP (IP protocol 112) between them. Otherwise read
+    keepalived's journal on the VIP's intended holder.
   effects: [harmless]
 
 H24.configuration:
@@ -100,12 +100,12 @@ H25.node:
 H25.node-address:
   policy: []
   meaning: >-
-    A node's CiliumNode has another address than its Node, such as a VIP that the node once held.
-    The other nodes send the traffic for its pods to that address.
+    A node's CiliumNode has another address than its Node. Cilium's agent copies the Node's address,
+    which has probably changed since. The other nodes send the traffic for its pods to the old one.
   limit: There is no threshold, and it only warns.
   repair: >-
-    If the Node has the right address, restart the node's Cilium pod while the node does not hold
-    the VIP, so that the agent publishes its address again.
+    If the Node has the right address, restart the node's Cilium pod, so that the agent copies it
+    again. Otherwise correct the node's `node-ip` first.
   effects: [stops]
 
 H25.pod-cidr:

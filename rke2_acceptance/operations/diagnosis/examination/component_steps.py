@@ -6,9 +6,13 @@ import re
 from datetime import timedelta
 from typing import TYPE_CHECKING, Final
 
+from rke2_acceptance.cluster.queries.findings import Fix
 from rke2_acceptance.cluster.queries.known_causes import Log
 from rke2_acceptance.cluster.queries.secrets import without_traceback
+from rke2_acceptance.common.findings.repairs import Effect
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
+from rke2_acceptance.components.vip.fault_state import find_last_states
+from rke2_acceptance.components.vip.vip import Vip
 from rke2_acceptance.operations.diagnosis.causes import workload_cause
 from rke2_acceptance.operations.diagnosis.examination.explain import summarize_reason
 from rke2_acceptance.operations.diagnosis.examination.keepalived_log import find_keepalived_error
@@ -158,4 +162,19 @@ def examine_keepalived(reader: ObjectReader, node: str) -> Step:
     else:
         lines = reduce_keepalived_journal(entries, reader.ctx.now.timestamp())
     step.add_quotes(step.label, lines, log.command)
+    is_master = set(find_last_states(entries).values()) == {"MASTER"}
+    if is_master and not (has_exited or lines) and _lacks_vip(reader, node):
+        step.has_failed = True
+        step.suspect = (
+            f"keepalived on {node} has last logged `Entering MASTER STATE`, but the host does not "
+            "have the VIP. Something has removed it, as a restart of systemd-networkd can."
+        )
+        restart = f"Restart keepalived on {node}, so that the VIP is assigned again."
+        step.fix = (Fix(restart, Effect.STOPS),)
     return step
+
+
+def _lacks_vip(reader: ObjectReader, node: str) -> bool:
+    """Return whether neither this server nor another one is measured to have the VIP."""
+    status = reader.ctx.query(Vip).status()
+    return not status.holders and any(row.node == node and row.vip == () for row in status.nodes)

@@ -327,6 +327,8 @@ def _test_line(line: DecisiveLine, evidence: Evidence) -> Suspicion:
     ports = {} if isinstance(evidence.ports, Unknown) else evidence.ports
     if _is_refuted(line, ports):
         line = replace(line, cause=get_cause("ports-are-open"))
+    elif line.cause and line.cause.if_ports_are_open and _has_open_ports(line, ports):
+        line = replace(line, cause=get_cause(line.cause.if_ports_are_open))
     if line.cause and line.cause.if_member_runs and evidence.is_member_running:
         name = line.cause.if_member_runs if line.log is Log.JOURNAL else "etcd-member-runs"
         line = replace(line, cause=get_cause(name))

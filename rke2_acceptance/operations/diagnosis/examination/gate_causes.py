@@ -469,10 +469,7 @@ def _add_firewall_cause(causes: Causes, ctx: Context, holder: _HostState) -> Que
 def _describe_candidates(servers: Sequence[str], faults: Sequence[Finding | None]) -> str:
     """Return a sentence about the servers that have no fault and still do not hold the VIP."""
     names = ", ".join(name for name, fault in zip(servers, faults, strict=True) if not fault)
-    return (
-        f"keepalived runs and the API is ready on {names}, so look at keepalived's check script "
-        "and its interface"
-    )
+    return f"keepalived runs and the API is ready on {names}"
 
 
 def _add_silent_kubelet_causes(causes: Causes, cluster: Cluster, registered: NodeList) -> None:

@@ -177,6 +177,11 @@ def _awaits_controller(key: str) -> bool:
     return bool(STARTUP_TAINT.fullmatch(key)) and key not in NOT_READY_TAINTS
 
 
+def is_temporary_taint(key: str) -> bool:
+    """Return whether a controller sets and removes this taint, so that nobody should by hand."""
+    return key.startswith("node.kubernetes.io/") or bool(STARTUP_TAINT.fullmatch(key))
+
+
 def explain_placement(reader: ObjectReader, rules: SchedulingRules, step: Step) -> None:
     """If taints keep a pod off every node, lead to their cause or name them as the cause.
 
@@ -190,11 +195,7 @@ def explain_placement(reader: ObjectReader, rules: SchedulingRules, step: Step) 
     if not all(blocking.values()):
         return
     temporary = {
-        name: keys
-        for name, keys in blocking.items()
-        if all(
-            key.startswith("node.kubernetes.io/") or STARTUP_TAINT.fullmatch(key) for key in keys
-        )
+        name: keys for name, keys in blocking.items() if all(map(is_temporary_taint, keys))
     }
     for name, keys in temporary.items():
         kind = Kind.TAINT if any(map(_awaits_controller, keys)) else Kind.NODE

@@ -6,6 +6,7 @@ import re
 from itertools import takewhile
 from typing import TYPE_CHECKING
 
+from rke2_acceptance.cluster.queries.findings import Fix
 from rke2_acceptance.cluster.queries.kube.custom_resources import HelmChart
 from rke2_acceptance.cluster.queries.kube.lists import get_endpoints
 from rke2_acceptance.cluster.queries.kube.model import Reference
@@ -17,7 +18,9 @@ from rke2_acceptance.cluster.queries.kube.workloads import (
     Job,
 )
 from rke2_acceptance.cluster.queries.secrets import without_traceback
+from rke2_acceptance.common.findings.repairs import Effect
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
+from rke2_acceptance.common.messages.text import format_first_names
 from rke2_acceptance.components.control_plane.charts import PendingChart
 from rke2_acceptance.components.control_plane.helm_releases import read_releases
 from rke2_acceptance.operations.diagnosis.add_ons import ADD_ONS
@@ -25,7 +28,10 @@ from rke2_acceptance.operations.diagnosis.causes import workload_cause
 from rke2_acceptance.operations.diagnosis.examination.context_steps import suspect_network_policy
 from rke2_acceptance.operations.diagnosis.examination.explain import summarize_reason
 from rke2_acceptance.operations.diagnosis.examination.helm_log import find_failed_attempt
-from rke2_acceptance.operations.diagnosis.examination.node_steps import explain_placement
+from rke2_acceptance.operations.diagnosis.examination.node_steps import (
+    explain_placement,
+    is_temporary_taint,
+)
 from rke2_acceptance.operations.diagnosis.examination.pod_reduction import reduce_pod_log
 from rke2_acceptance.operations.diagnosis.examination.steps import (
     Step,
@@ -98,9 +104,31 @@ def _examine_controller(
         _quote_warnings(reader, controller, step)
     elif isinstance(controller, DaemonSet) and not controller.desired:
         explain_placement(reader, controller.spec.template.spec.scheduling_rules, step)
+    elif isinstance(controller, DaemonSet) and all(pod.ready for pod in pods):
+        _explain_uncovered_agents(reader, controller, pods, step)
     step.has_failed = bool(step.quotes or step.suspect)
     if not (pods or step.has_failed) and controller.desired:
         step.leads.append(Subject(Kind.COMPONENT, "kube-controller-manager", str(controller)))
+
+
+def _explain_uncovered_agents(
+    reader: ObjectReader, daemon_set: DaemonSet, pods: list[PodSummary], step: Step
+) -> None:
+    """Name the taints that keep the DaemonSet off agents. Another pool's agents may have such."""
+    rules = daemon_set.spec.template.spec.scheduling_rules
+    agents = {agent.name for agent in reader.ctx.cluster.workers if not agent.label}
+    uncovered = sorted((agents & reader.nodes.keys()) - {pod.node for pod in pods})
+    taints = [
+        f"{taint.key} of {name}"
+        for name in uncovered
+        if rules.selects(reader.nodes[name])
+        for taint in rules.list_blocking_taints(reader.nodes[name])
+        if not is_temporary_taint(taint.key)
+    ]
+    if taints:
+        step.suspect = f"{step.label} does not tolerate the taint {format_first_names(taints, 3)}"
+        repair = "Find out who has set that taint. Remove it, or give the DaemonSet a toleration."
+        step.fix = (Fix(repair, Effect.CHANGES_ETCD),)
 
 
 def _format_conditions_command(item: Object) -> str:

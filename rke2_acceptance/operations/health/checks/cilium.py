@@ -34,7 +34,12 @@ from rke2_acceptance.components.cilium.health import (
     Endpoint,
     is_component_pod,
 )
-from rke2_acceptance.components.cilium.lan import ALLOW_PROBES, CHECK_NATIVE_ROUTES, HUBBLE_PORT
+from rke2_acceptance.components.cilium.lan import (
+    ALLOW_PROBES,
+    CHECK_NATIVE_ROUTES,
+    HUBBLE_PORT,
+    explain_one_failed_protocol,
+)
 from rke2_acceptance.components.cilium.node_addresses import describe_wrong_addresses
 from rke2_acceptance.components.cilium.release import parse_cilium_config
 from rke2_acceptance.components.cilium.status import (
@@ -68,6 +73,15 @@ _WAIVABLE_AS_CILIUM: Final = (("H25", "cilium"),)
 _NOT_A_TRANSITION: Final = re.compile(r"BackOff|Err|Invalid|OOMKilled")
 _ENDPOINTS_NOT_READY: Final = re.compile(r"\d+ endpoints are not ready")
 _BROKEN_ENDPOINT_STATES: Final = frozenset({"not-ready", "invalid"})
+_OPEN_PATH_STEPS: Final[tuple[Fix, ...]] = (
+    ALLOW_PROBES,
+    Fix(
+        "also allow the tunnel there (by default UDP 8472, or 6081 with Geneve).",
+        Effect.HARMLESS,
+        premise=Premise.TUNNEL,
+    ),
+    CHECK_NATIVE_ROUTES,
+)
 
 
 def _check_network(ctx: HealthContext) -> Iterator[Finding]:
@@ -435,6 +449,10 @@ def _check_pod_network(ctx: HealthContext) -> Iterator[Finding]:
     for node, probe in failed.items():
         subject = health.local_node if isolated else node
         mismatch = [wrong_addresses[subject]] if subject in wrong_addresses else []
+        evidence, repairs = [], _OPEN_PATH_STEPS
+        if probe.has_working_protocol:
+            working, repair = explain_one_failed_protocol(probe)
+            evidence, repairs = [f"{working} reach {node}, so the path is open"], (repair,)
         yield Finding(
             (
                 f"the pod network is down between {health.local_node} and "
@@ -445,21 +463,13 @@ def _check_pod_network(ctx: HealthContext) -> Iterator[Finding]:
             urgency=Urgency.NODE_DOWN,
             details=(
                 *mismatch,
+                *evidence,
                 *(f"{protocol} to {node}: {excerpt(error)}" for protocol, error in probe.failed),
             ),
             diagnose=(
                 "kubectl -n kube-system exec ds/cilium -c cilium-agent -- cilium-health status",
             ),
-            fix=(
-                *([get_repair("H25.node-address")] if mismatch else ()),
-                ALLOW_PROBES,
-                Fix(
-                    "also allow the tunnel there (by default UDP 8472, or 6081 with Geneve).",
-                    Effect.HARMLESS,
-                    premise=Premise.TUNNEL,
-                ),
-                CHECK_NATIVE_ROUTES,
-            ),
+            fix=(*([get_repair("H25.node-address")] if mismatch else ()), *repairs),
             symptom_of=(node_cause(subject),),
             subjects=[
                 Subject(Kind.NETWORK, subject),

@@ -28,6 +28,7 @@ from rke2_acceptance.cluster.queries.kube.storage import (
     VolumeAttachment,
 )
 from rke2_acceptance.cluster.queries.kube.workloads import DaemonSet
+from rke2_acceptance.cluster.queries.results import excerpt
 from rke2_acceptance.cluster.queries.subjects import Kind, Subject
 from rke2_acceptance.common.findings.repairs import Effect
 from rke2_acceptance.common.messages.text import format_age
@@ -63,6 +64,7 @@ _DRIVER_CAUSES: Final = tuple(
     workload_cause(f"kube-system/{_DRIVER}-{part}") for part in ("provisioner", "nodeplugin")
 )
 _STORAGE_CAUSES: Final = (*_DRIVER_CAUSES, _MONITORS_CAUSE)
+_CLAIM_ERRORS: Final = ("ControllerResizeError", "NodeResizeError", "ModifyVolumeError")
 
 
 def _list_targets(cluster: Cluster) -> tuple[str, ...]:
@@ -175,6 +177,7 @@ def _check_claims(ctx: HealthContext) -> Iterator[Finding]:
                 subjects=[Subject(Kind.CLAIM, str(name))],
                 **fields,
             )
+        yield from _check_claim_conditions(ctx, claim)
         age = seconds_since(ctx, name.deletion_due or ctx.now)
         if claim.deleting and age > ctx.limits.stuck_deletion:
             yield _build_finding(
@@ -186,6 +189,23 @@ def _check_claims(ctx: HealthContext) -> Iterator[Finding]:
                 urgency=Urgency.AT_RISK,
                 cause=f"claim {name}",
             )
+
+
+def _check_claim_conditions(ctx: HealthContext, claim: Claim) -> Iterator[Finding]:
+    """Yield a warning if the claim's volume has failed to grow or to change for some time."""
+    for kind in _CLAIM_ERRORS:
+        error = claim.status.find(kind, "True")
+        if error and not is_recent(ctx, error.last_transition_time or claim.metadata.exists_since):
+            yield _build_finding(
+                "H20.resize",
+                "pvc",
+                claim.metadata,
+                f"the claim has the condition {kind}",
+                level=Level.WARN,
+                details=(excerpt(error.message),) if error.message else (),
+                symptom_of=_STORAGE_CAUSES,
+            )
+            return
 
 
 @needs_api

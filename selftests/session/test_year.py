@@ -118,8 +118,9 @@ def hand_over(site):
     shutil.copytree(first_reports / "lab", site.reports / "lab")
     site.succeed("log verify")
     assert "apply log" not in site.succeed("-m gate_c")
-    stale = site.succeed(f"--gate=C.2 --reports={first_reports}")
-    assert re.search(r"Ben@\S+ has .* this copy is behind", " ".join(stale.split()))
+    stale = site.run(f"--gate=C.2 --reports={first_reports}")
+    assert stale.status == 4
+    assert re.search(r"Ben@\S+ has .* this copy is behind", " ".join(stale.text.split()))
 
 
 @pytest.fixture

@@ -55,6 +55,8 @@ def admit_custom_check(item: pytest.Item, run: Run, attempt: GateAttempt) -> Non
         admission.require_no_earlier_failure(run, check)
         if run.drills.is_in_scope(check) and run.identity is None:
             run.identify_cluster()
+        if IS_NESTED not in item.stash:
+            run.log_holder.block_drill_of_other_log()
         run.drills.require_authorized(check)
         attempt.drill_admitted = True
     run.client.pop_evidence()

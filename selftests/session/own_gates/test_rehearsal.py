@@ -212,9 +212,9 @@ def test_a_rehearsal_is_unknown_wherever_the_lab_lacks_something(repository):
 
 
 @pytest.mark.thorough
-def test_the_lab_says_that_it_ignores_a_file_that_has_more_than_settings(repository):
+def test_the_lab_refuses_a_file_that_has_more_than_settings(repository):
     (repository.path / "settings.yaml").write_text("ssh: {user: ubuntu}")
     output = repository.run(
-        "health", "H11", "--ssh=server-1", "--inventory=settings.yaml", is_command=True
+        "health", "H11", "--ssh=server-1", "--inventory=settings.yaml", is_command=True, status=4
     )
-    assert "warning: --lab ignores settings.yaml" in output
+    assert "--lab would ignore settings.yaml" in output

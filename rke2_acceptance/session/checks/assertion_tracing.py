@@ -46,8 +46,7 @@ def is_user_fixture(function: Callable[..., object]) -> bool:
     return is_setup or _get_package(function.__module__) not in INTERNAL_PACKAGES
 
 
-@cache
-def parse_source_file(filename: str) -> ast.Module:
+def _parse_source_file(filename: str) -> ast.Module:
     """Return a file's syntax tree, which is empty if the file cannot be parsed."""
     try:
         with warnings.catch_warnings(action="ignore"):
@@ -61,7 +60,7 @@ def index_statements(filename: str) -> dict[int, ast.Assert | ast.Raise]:
     """Return a file's `assert` and `raise` statements by each of their lines."""
     return {
         line: node
-        for node in ast.walk(parse_source_file(filename))
+        for node in ast.walk(_parse_source_file(filename))
         if isinstance(node, ast.Assert | ast.Raise)
         for line in range(node.lineno, (node.end_lineno or node.lineno) + 1)
     }

@@ -62,7 +62,7 @@ OBSTACLES = {
     ),
     Question.OUTAGE: (leave_two_members, "needs both for quorum|1 of 2 left"),
     Question.API: (
-        partial(inject, f"api-not-ready: {FIRST}, api-not-ready: {THIRD}"),
+        partial(inject, f"api-refused: {FIRST}, api-refused: {THIRD}"),
         "its API server is not ready",
     ),
     Question.VIP: (

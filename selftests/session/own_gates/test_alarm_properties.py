@@ -192,6 +192,7 @@ def act(action, run, context):
 def attempt_drill(run, actions, ending, *, has_context):
     """Take a drill through the session's hooks, and return its verdict."""
     item = SimpleNamespace(stash=pytest.Stash(), run=run, has_context=has_context)
+    item.session, item.config = SimpleNamespace(items=[item]), SimpleNamespace(stash=pytest.Stash())
     run.drills.require_no_latch(KEY)
     attempt = GateAttempt(GATE, None, KEY, datetime.now(UTC), drill_admitted=True)
     run.current = attempt

@@ -122,7 +122,7 @@ def test_an_object_that_other_code_has_chosen_passes_if_its_attribute_is_true(ru
     "body", ["assert host.run('true')", "reply = host.run('true')\n    assert reply"]
 )
 def test_an_object_straight_from_the_host_is_refused_only_after_a_failure(run_test, body):
-    source = f"host = Host(Mock(run=lambda _: result))\n    {body}"
+    source = f"host = Host(Mock(run=lambda _: result, quote=str))\n    {body}"
     run_test(source, SUCCESS)
     with pytest.raises(InconclusiveError, match="always true") as error:
         run_test(source)

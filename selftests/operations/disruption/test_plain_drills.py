@@ -1,0 +1,27 @@
+"""A plain drill is refused only for its first stop of a working server."""
+
+import pytest
+
+from rke2_acceptance.drills.locks import DrillRefusedError
+from selftests.operations.disruption import ways
+from selftests.operations.disruption.test_every_way import inject
+from selftests.operations.restore.harness import FIRST, SECOND, THIRD
+from selftests.operations.restore.test_startup import add_settings
+
+
+def test_a_restart_that_may_repair_the_api_only_warns(lab):
+    activity = ways.start_plain_drill(lab, outcome := ways.Outcome())
+    inject(f"api-not-ready: {FIRST}, api-not-ready: {THIRD}", lab)
+    ways.announce_command(activity, SECOND, ways.RESTART)
+    assert "its API server is not ready" in str(outcome.warnings)
+
+
+def test_a_server_that_cannot_start_is_refused_after_another_one_but_not_in_teardown(lab):
+    add_settings(lab, THIRD, "resolv-conf: /etc/missing")
+    activity = ways.start_plain_drill(lab, ways.Outcome())
+    ways.announce_command(activity, SECOND, ways.RESTART)
+    with pytest.raises(DrillRefusedError, match=f"--accept='next.prerequisites={THIRD}"):
+        ways.announce_command(activity, THIRD, ways.RESTART)
+    activity = ways.start_plain_drill(lab, ways.Outcome())
+    activity.guard.is_in_teardown = True
+    ways.announce_command(activity, THIRD, ways.RESTART)

@@ -12,11 +12,11 @@ from rke2_acceptance.cluster.queries.context import WARNINGS
 from rke2_acceptance.cluster.queries.findings import (
     Finding,
     Fix,
-    add_alternative,
     format_findings,
     split_into_findings,
 )
 from rke2_acceptance.cluster.queries.milestones import LOCKING, RUNNING_TEST, SETTLED
+from rke2_acceptance.cluster.queries.notices import add_alternative
 from rke2_acceptance.cluster.transport.errors import do_nothing
 from rke2_acceptance.common.findings.verdicts import CheckFailedError, InconclusiveError, Verdict
 from rke2_acceptance.common.messages.text import join_abbreviated, join_lines

@@ -45,15 +45,19 @@ def list_lines_since_start(entries: Sequence[LogEntry]) -> list[str]:
     return lines
 
 
-def may_show_fault(lines: Sequence[str]) -> bool:
+def find_last_states(entries: Sequence[LogEntry]) -> dict[str, str]:
+    """Return the last state that each instance has logged in the current invocation."""
+    matches = map(_STATE.search, list_lines_since_start(entries))
+    return {match["instance"]: match["state"].upper() for match in matches if match}
+
+
+def may_show_fault(entries: Sequence[LogEntry]) -> bool:
     """Return whether some instance may be in FAULT, so that the configuration has to decide."""
-    states = {match["instance"]: match["state"] for match in map(_STATE.search, lines) if match}
-    failures = {
-        match["script"]: match["failure"] for match in map(_SCRIPT_RESULT.search, lines) if match
-    }
-    return (
-        "FAULT" in map(str.upper, states.values()) or any(failures.values()) or shows_fault(lines)
-    )
+    lines = list_lines_since_start(entries)
+    results = map(_SCRIPT_RESULT.search, lines)
+    failures = {match["script"]: match["failure"] for match in results if match}
+    has_logged_fault = "FAULT" in find_last_states(entries).values()
+    return has_logged_fault or any(failures.values()) or shows_fault(lines)
 
 
 def shows_fault(lines: Sequence[str], instance: str = "", harmless: Container[str] = ()) -> bool:

@@ -126,9 +126,9 @@ class Keepalived(Observer):
         entries = value_or_unknown(
             lambda: read_journal({request: result}, request, KEEPALIVED_UNIT)
         )
-        lines = [] if isinstance(entries, Unknown) else fault_state.list_lines_since_start(entries)
-        if not fault_state.may_show_fault(lines):
+        if isinstance(entries, Unknown) or not fault_state.may_show_fault(entries):
             return False
+        lines = fault_state.list_lines_since_start(entries)
         # Another instance, such as one for the ingress, does not decide who has the API's VIP.
         result = yield files.build_cat_request(self.cluster, node.name, KEEPALIVED_CONF)
         config = yield or_unknown(self._load_config(node.name, result))

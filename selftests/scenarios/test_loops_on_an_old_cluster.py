@@ -60,7 +60,7 @@ def test_a_gate_and_health_both_fail_for_a_loop_until_it_is_cleared(tmp_path):
 def test_the_reboot_drill_fails_for_an_agent_that_keeps_restarting(tmp_path):
     reports = pass_all_before(tmp_path / "reports", Phase.W)
     path = tmp_path / "loop.yaml"
-    loop = write_restarts(path, "now", startedAt="now-9m", finishedAt="now")
+    loop = write_restarts(path, "now+0s", startedAt="now-9m", finishedAt="now+0s")
     scenario = json.loads(path.read_text())
     (agents,) = scenario.pop("objects")
     agents["merge"]["status"]["containerStatuses"][0]["restartCount"] = 9

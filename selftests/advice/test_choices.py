@@ -23,7 +23,7 @@ def test_a_restore_test_that_is_too_late_names_the_drills_that_are_due(machine):
     machine.adopt("'--adopt=b,c,f6,e,d,d2=Ada: the operations log'")
     machine.drill("C.6")
     run = machine.run("-m destructive --authorize=Grace")
-    advice = run.records[0].found["findings"][0]["look"]
+    advice = next(record.summary for record in run.records if record.gate == "F6-3")
     assert "still due: W-1, W-2" in advice
     assert "C.6" not in advice
     assert advice.endswith(machine.read_next_step())

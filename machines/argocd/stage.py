@@ -230,10 +230,13 @@ def _require_heals(operator: Operator, name: str, config_map: str) -> None:
             for application in dict.fromkeys((ROOT, name)):
                 gitops.refresh(application)
         expectation = Expectation(f"{name}-{kind}-heal", _DRILL, {"G.9": PASS}, _SUCCESS)
+        history = gitops.get_application(name)["status"]["history"]
         operator.run_drill(expectation, config_map)
-        order = gitops.get_application(name)["status"]["operationState"]["operation"]["sync"]
-        if bool(order.get("resources")) != (kind == "partial"):
-            raise UnexpectedResultError(f"the heal of {name} was not {kind}: {order}")
+        # Only a full sync adds to the history. The last operation would mislead, because Argo CD
+        # sometimes heals again before its cache has seen the first heal.
+        was_full = gitops.get_application(name)["status"]["history"] != history
+        if was_full != (kind == "full"):
+            raise UnexpectedResultError(f"the heal of {name} was not a {kind} one")
 
 
 def _require_refusal(operator: Operator, name: str, *reasons: str) -> str:

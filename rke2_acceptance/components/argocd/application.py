@@ -86,6 +86,7 @@ class Application:
     read_interval: ReadInterval | None = None
     namespace: str = ""
     created: datetime | None = None
+    compare_options: tuple[str, ...] = ()
 
     @property
     def operation(self) -> Operation | None:
@@ -131,23 +132,18 @@ class Application:
         return f"Application {self.name}"
 
 
-def parse_application(text: str, read_interval: ReadInterval | None = None) -> Application:
-    """Parse the JSON of one Application."""
-    return _convert_application(parse_object(text, ApplicationObject), read_interval)
-
-
 def to_application(item: object, read_interval: ReadInterval | None = None) -> Application:
     """Convert an Application that is already parsed, such as an item of a list."""
     return parse_application(json.dumps(item), read_interval)
 
 
-def _convert_application(
-    document: ApplicationObject, read_interval: ReadInterval | None
-) -> Application:
-    """Return the view of an Application that the checks use."""
+def parse_application(text: str, read_interval: ReadInterval | None = None) -> Application:
+    """Parse the JSON of one Application."""
+    document = parse_object(text, ApplicationObject)
     if len(document.spec.sources) == 1:
         document = _unwrap_single_source(document)
     metadata = document.metadata
+    compare_options = metadata.annotations.get("argocd.argoproj.io/compare-options", "")
     return Application(
         metadata.name,
         document.spec,
@@ -157,6 +153,7 @@ def _convert_application(
         read_interval=read_interval,
         namespace=metadata.namespace,
         created=metadata.created,
+        compare_options=tuple(map(str.strip, compare_options.split(","))),
     )
 
 

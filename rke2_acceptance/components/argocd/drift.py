@@ -331,6 +331,7 @@ class DriftDrill:
             context.or_placeholder(lambda: read(*arguments), None)
 
         plan(argocd.observer_for(ArgoCdSettings).ignored_differences.refresh)
+        plan(argocd.observer_for(ArgoCdSettings).compare_options.refresh)
         with context.planner.only_if("the root Application has children"):
             plan(argocd.application_set.refresh, namespace, make_placeholder("set"))
             plan(argocd.child_application.refresh, namespace, make_placeholder("child"))

@@ -83,10 +83,13 @@ class TargetSearch:
         self.skipped: list[str] = []
         self.children: list[Child] = []
         self.shared_rules: tuple[IgnoredDifference, ...] | None = ()
+        self._shared_options: tuple[str, ...] | None = ()
 
     def require_target(self) -> DriftTarget:
         """Return the ConfigMap that is safest to edit, or raise `InconclusiveError`."""
-        self.shared_rules = self._argocd.observer_for(ArgoCdSettings).ignored_differences.refresh()
+        settings = self._argocd.observer_for(ArgoCdSettings)
+        self.shared_rules = settings.ignored_differences.refresh()
+        self._shared_options = settings.compare_options.refresh()
         candidates = [*self._list_candidates(self._root), *self._list_candidates_of_children()]
         inspected = set()
         for application, resource in sorted(candidates, key=self._rank):
@@ -122,7 +125,7 @@ class TargetSearch:
             reason = obstacle
         elif application.spec != checked.spec:
             reason = "has changed since its manifests were checked"
-        elif risks := full_sync.list_risks(application, self.shared_rules):
+        elif risks := self._list_risks(application):
             reason = f"has changed, and a full sync {risks[0]}"
         elif target.resource not in self._list_config_maps(application):
             reason = f"would no longer restore {excerpt(str(target.resource))}"
@@ -187,9 +190,15 @@ class TargetSearch:
             return _USE_NOT_CHECKED
         return _USED if resource.name in used_names else _UNUSED
 
+    def _list_risks(
+        self, application: Application, manifests: Iterable[Manifest] = ()
+    ) -> list[str]:
+        """Return why the Application is not plain under Argo CD's settings."""
+        return full_sync.list_risks(application, self.shared_rules, manifests, self._shared_options)
+
     def _check_plain(self, application: Application, manifests: Iterable[Manifest] = ()) -> bool:
         """Return whether the Application is plain, and note the reasons if it is not."""
-        risks = full_sync.list_risks(application, self.shared_rules, manifests)
+        risks = self._list_risks(application, manifests)
         reasons = [f"a full sync of {application} {risk}" for risk in risks]
         self._risks += reasons
         self.skipped += reasons
@@ -254,17 +263,15 @@ class TargetSearch:
             f"manages only one ConfigMap, {content}. That commit starts a full sync of {root}, "
             "so treat it as a deployment"
         )
-        if self.shared_rules is None:
-            return [
-                f"let the kubeconfig's user read the ConfigMap argocd-cm, or {allow}",
-                add_child,
-            ]
-        if any(rule.matches(added) for rule in self.shared_rules):
+        if any(rule.matches(added) for rule in self.shared_rules or ()):
             narrow = (
                 "narrow the ignoreDifferences rule in argocd-cm so that it matches no ConfigMap, "
                 "after you have copied it to the Applications that need it"
             )
             return [narrow, allow, add_child]
+        settings = {"argocd-cm": self.shared_rules, "argocd-cmd-params-cm": self._shared_options}
+        if unread := [f"the ConfigMap {name}" for name, read in settings.items() if read is None]:
+            allow = f"let the kubeconfig's user read {' and '.join(unread)}, or {allow}"
         return [allow, add_child]
 
     def _stays_plain_with(self, added: ManagedResource) -> bool:

@@ -20,6 +20,7 @@ from rke2_acceptance.components.argocd.application_manifests import (
     SYNC_WAVE,
     Manifest,
 )
+from rke2_acceptance.components.argocd.ignored_differences import SERVER_SIDE_DIFF
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator, Sequence
@@ -50,6 +51,7 @@ def list_risks(
     application: Application,
     shared_rules: Sequence[IgnoredDifference] | None,
     manifests: Iterable[Manifest] = (),
+    shared_options: Sequence[str] | None = (),
 ) -> list[str]:
     """Return why the Application is not plain. Only a call with its manifests finds every reason.
 
@@ -57,6 +59,7 @@ def list_risks(
         application: It must be Synced, or else its objects look the same as leftovers.
         shared_rules: The `ignoreDifferences` rules in argocd-cm, or None if they cannot be read.
         manifests: Its objects, both live and in Git.
+        shared_options: The compare options of all Applications, or None if they cannot be read.
     """
     spec, resources = application.spec, application.status.resources
     kinds = [item.kind for item in resources if (item.group, item.kind) != ("", "Namespace")]
@@ -87,6 +90,8 @@ def list_risks(
             if reason := _find_ignoring_rule(resource, spec.ignore_differences, shared_rules):
                 risks.append(f"could overwrite ignored fields of {name} ({reason})")
     check_options("any of its objects", spec.sync_policy.sync_options)
+    if not is_minimal and (reason := _find_server_side_diff(application, shared_options)):
+        risks.append(f"could remove fields that are no longer in Git ({reason})")
     if spec.sync_policy.managed_namespace_metadata is not None:
         risks.append(
             "would reset the labels and annotations of the namespace "
@@ -121,6 +126,23 @@ def _find_ignoring_rule(
     if shared_rules is None and resource.kind != "ConfigMap":
         return "argocd-cm was not checked, because reading it is forbidden"
     return ""
+
+
+def _find_server_side_diff(application: Application, shared_options: Sequence[str] | None) -> str:
+    """Return why the Application may be compared on the server, or "" if it is not.
+
+    That comparison is the dry run of a server-side apply, which keeps whatever a client-side sync
+    has set. A commit that only removes a field therefore stays Synced until the next full sync.
+    """
+    if "ServerSideDiff=false" in application.compare_options:
+        return ""
+    if SERVER_SIDE_DIFF in application.compare_options:
+        return SERVER_SIDE_DIFF
+    if shared_options is None:
+        return "argocd-cmd-params-cm was not checked, because reading it is forbidden"
+    return (
+        "ServerSideDiff is on in argocd-cmd-params-cm" if SERVER_SIDE_DIFF in shared_options else ""
+    )
 
 
 def list_side_effects(sync: Operation) -> list[str]:

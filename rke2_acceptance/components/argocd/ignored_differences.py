@@ -1,8 +1,8 @@
-"""Reads the `ignoreDifferences` rules that argocd-cm sets for all Applications."""
+"""Reads the settings with which Argo CD overlooks differences in all Applications."""
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Any, Final, TypeVar
 
 import yaml
 from msgspec import structs
@@ -18,8 +18,11 @@ from rke2_acceptance.cluster.queries.results import ParseError
 from rke2_acceptance.components.argocd.cli import get_argocd_namespace
 
 if TYPE_CHECKING:
-    from collections.abc import Mapping
+    from collections.abc import Callable, Mapping
 
+_T = TypeVar("_T")
+
+SERVER_SIDE_DIFF: Final = "ServerSideDiff=true"
 _COMBINED_KEY: Final = "resource.customizations"
 _KEY_PREFIX: Final = f"{_COMBINED_KEY}.ignoreDifferences."
 
@@ -30,14 +33,31 @@ class ArgoCdSettings(Observer):
     @query
     def ignored_differences(self) -> Query[tuple[IgnoredDifference, ...] | None]:
         """Return the rules in argocd-cm, or None if reading it is forbidden."""
-        path = ConfigMap.path_of("argocd-cm", get_argocd_namespace(self.cluster))
+        return self._read_settings("argocd-cm", parse_ignored_differences)
+
+    @query
+    def compare_options(self) -> Query[tuple[str, ...] | None]:
+        """Return the compare options that argocd-cmd-params-cm turns on, or None if forbidden."""
+        return self._read_settings("argocd-cmd-params-cm", _parse_compare_options)
+
+    def _read_settings(
+        self, name: str, parse: Callable[[Mapping[str, str]], tuple[_T, ...]]
+    ) -> Query[tuple[_T, ...] | None]:
+        """Parse the data of this ConfigMap of Argo CD, or return None if it is forbidden."""
+        path = ConfigMap.path_of(name, get_argocd_namespace(self.cluster))
         result = yield KubeGet(path, self.cluster.limits.kubectl)
         if objects.is_forbidden(result):
             return None
-        rules = objects.parse_response_or_none(
-            result, lambda text: parse_ignored_differences(parse_object(text, ConfigMap).data)
+        settings = objects.parse_response_or_none(
+            result, lambda text: parse(parse_object(text, ConfigMap).data)
         )
-        return rules or ()
+        return settings or ()
+
+
+def _parse_compare_options(parameters: Mapping[str, str]) -> tuple[str, ...]:
+    """Return the controller's parameters in the form of an Application's compare options."""
+    is_on = parameters.get("controller.diff.server.side", "").lower() == "true"
+    return (SERVER_SIDE_DIFF,) if is_on else ()
 
 
 def parse_ignored_differences(settings: Mapping[str, str]) -> tuple[IgnoredDifference, ...]:

@@ -44,6 +44,8 @@ class ArgoCdHosts(Hosts):
     applications: list = field(default_factory=lambda: [BEFORE])
     settings: dict = field(default_factory=dict)
     settings_status: int = 200
+    parameters: dict = field(default_factory=dict)
+    parameters_status: int = 200
     pod_spec: dict = field(default_factory=dict)
     pods_status: int = 200
 
@@ -73,6 +75,10 @@ class ArgoCdHosts(Hosts):
         if request.path.endswith("/argocd-cm"):
             item = {"kind": "ConfigMap", "metadata": {"name": "argocd-cm"}, "data": self.settings}
             return HttpResponse(request, self.settings_status, json.dumps(item).encode(), AT, 0.01)
+        if request.path.endswith("/argocd-cmd-params-cm"):
+            metadata = {"name": "argocd-cmd-params-cm"}
+            body = json.dumps({"kind": "ConfigMap", "metadata": metadata, "data": self.parameters})
+            return HttpResponse(request, self.parameters_status, body.encode(), AT, 0.01)
         if "/platform/pods" in request.path:
             pod = {"metadata": {"name": "web-0"}, "spec": self.pod_spec}
             body = json.dumps({"kind": "PodList", "items": [pod]}).encode()

@@ -182,6 +182,48 @@ def test_a_workload_that_a_forbidden_argocd_cm_rules_out_gets_the_advice_to_allo
     assert "let the kubeconfig's user read the ConfigMap argocd-cm" in refuse(hosts)
 
 
+def build_workload(compare_options):
+    annotations = {"argocd.argoproj.io/compare-options": compare_options}
+    return child({"metadata.annotations": annotations}, resources=[SETTINGS, WEB])
+
+
+@pytest.mark.parametrize(
+    ("options", "parameter", "reason"),
+    [
+        ("IncludeMutationWebhook=true, ServerSideDiff=true", "false", "ServerSideDiff=true"),
+        ("", "True", "ServerSideDiff is on in argocd-cmd-params-cm"),
+    ],
+)
+def test_a_server_side_diff_is_refused_except_in_the_advised_child(
+    hosts, options, parameter, reason
+):
+    hosts.parameters = {"controller.diff.server.side": parameter}
+    hosts.children["web"] = [build_workload(options)]
+    refusal = refuse(hosts)
+    assert f"could remove fields that are no longer in Git ({reason})" in refusal
+    assert "add a child Application" in refusal
+    hosts.flags.clear()
+    hosts.children["web"] = [child()]
+    assert_edited(hosts)
+
+
+@pytest.mark.parametrize(
+    ("options", "parameter"), [("ServerSideDiff=false", "true"), ("IgnoreExtraneous", "false")]
+)
+def test_a_workload_without_a_server_side_diff_is_edited(hosts, options, parameter):
+    hosts.parameters = {"controller.diff.server.side": parameter}
+    hosts.children["web"] = [build_workload(options)]
+    assert_edited(hosts)
+
+
+def test_the_advice_names_every_forbidden_config_map(hosts):
+    hosts.settings_status = hosts.parameters_status = 403
+    hosts.children["web"] = [build_workload("")]
+    refusal = refuse(hosts)
+    assert "argocd-cmd-params-cm was not checked" in refusal
+    assert "read the ConfigMap argocd-cm and the ConfigMap argocd-cmd-params-cm" in refusal
+
+
 def test_managed_namespace_metadata_is_refused(hosts):
     comment = "after a full heal. `managedNamespaceMetadata`"
     hosts.children["web"] = [captured_application(comment, MANIFESTS)]

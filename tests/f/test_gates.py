@@ -113,7 +113,7 @@ def test_the_plan_adds_one_nic(
     findings = check_plan_adds_one_nic(plan, cluster, fact("F1.a", "allocation"))
     require_only_warnings(record, (*findings, *warnings))
     checkout_findings = check_checkout_on_clean_main(
-        checkouts.tofu_plan_checkout(), cluster, allow_untracked=is_applied and run.is_after_done
+        checkouts.tofu_plan_checkout(), allow_untracked=is_applied and run.is_after_done
     )
     require_only_warnings(record, (*checkout_findings, *findings, *warnings))
     if not is_attested:

@@ -171,7 +171,7 @@ def test_the_driver_may_be_installed_with_what_there_is(
     monitor_findings = check_csi_monitors_match(config, cluster, tested_monitors)
     require_no_findings(monitor_findings)
     checkout_findings = check_checkout_on_clean_main(
-        newest.checkout, cluster, allow_untracked=run.is_after_done
+        newest.checkout, allow_untracked=run.is_after_done
     )
     require_no_findings(checkout_findings)
     ceph_findings = check_ceph_fits_settings(ceph_settings.ceph_cluster(), config, cluster)

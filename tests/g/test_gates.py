@@ -321,6 +321,6 @@ def test_the_pinned_manifest_is_the_recorded_one(
         record("observed", f"The pinned manifest has the SHA-256 {manifest.sha256}.")
     findings = check_argocd_manifest(manifest, cluster)
     findings = findings or check_checkout_on_clean_main(
-        checkouts.bastion_checkout(), cluster, allow_untracked=run.is_after_done
+        checkouts.bastion_checkout(), allow_untracked=run.is_after_done
     )
     require_only_warnings(record, findings)

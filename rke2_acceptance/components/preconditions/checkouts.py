@@ -428,14 +428,13 @@ def _warn_about_untracked_files(
 
 
 def check_checkout_on_clean_main(
-    checkout: Checkout | NoCheckout | Unknown, cluster: Cluster, *, allow_untracked: bool = False
+    checkout: Checkout | NoCheckout | Unknown, *, allow_untracked: bool = False
 ) -> Findings:
     """Return findings unless the checkout is clean and on origin/main.
 
     This shows that the files that a gate reads there are reviewed. Gates 0.2 and E.0 check for the
     required commit. With `allow_untracked`, untracked files are only a warning.
     """
-    del cluster  # Tests that were written for earlier releases pass it.
     if not isinstance(checkout, Checkout):
         return check_checkout_clean_and_reviewed(checkout)
     checkout = replace(checkout, contains_commit=True)

@@ -591,6 +591,5 @@ def summarize_last_sync(application: Application) -> dict[str, Any]:
         "revision": last_sync.result.revision,
         "finished": f"{last_sync.finished:%Y-%m-%dT%H:%M:%SZ}" if last_sync.finished else None,
         "applied": len(applied) or empty_note,
-        "message": last_sync.message,
         "automated": last_sync.order.initiated_by.automated,
     }

@@ -144,6 +144,11 @@ def test_a_synced_and_healthy_application_passes(changes):
     assert "trivial" in summarize_application(app)["resources"]
 
 
+def test_the_summary_of_a_sync_omits_its_message_which_can_repeat_a_pod_template():
+    app = application({LAST_SYNC: SYNC | {"phase": "Failed", "message": "X-Key: summerotter"}})
+    assert "summerotter" not in str(summarize_last_sync(app))
+
+
 TRANSIENT_PROBLEMS = [
     {"status": {}},
     *({"status.sync.status": value} for value in ("Unknown", "OutOfSync", "", "synced")),

@@ -20,9 +20,9 @@ from rke2_acceptance.cluster.queries.requests import (
     KubeGet,
     WithheldOutput,
 )
-from rke2_acceptance.cluster.queries.results import withhold_user_fields
+from rke2_acceptance.cluster.queries.results import WITHHELD_MARKER, withhold_user_fields
 from rke2_acceptance.cluster.queries.secrets import without_traceback
-from rke2_acceptance.common.messages.random_words import note_random_words
+from rke2_acceptance.common.messages.random_words import declare_names, note_random_words
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -31,7 +31,8 @@ if TYPE_CHECKING:
 
 _LOG_COMMAND: Final = re.compile(
     r"\b(?:journalctl|dmesg)(?![\w.-])|\bsystemctl (?:-\S+ )*status\b"
-    r"|\b(?:kubectl|crictl)\b[^;|&\n]{0,400} logs\b"
+    r"|\b(?:kubectl|crictl|docker|podman|nerdctl)\b[^;|&\n]{0,400} logs\b"
+    r"|\bkubectl\b(?![^;|&\n]{0,400}json)[^;|&\n]{0,400} (?:describe|events?)(?![\w./-])"
     r"|\b(?:z?cat|z?grep|head|tail|for \w+ in) [^;|&\n]{0,400}(?:\.(?:log|err)\b|/var/log/)"
 )
 _LOG_PATH: Final = re.compile(r"/api/v1/(?:namespaces/[^/]+/pods/[^/]+/log|nodes/.+/logs)\b")
@@ -41,10 +42,16 @@ _MESSAGE_FIELD: Final = re.compile(
     # The journal prints a message with control characters as a list of bytes.
     rb'"(?:message|MESSAGE|note|msg|error)"\s*+:\s*+("(?:[^"\\]++|\\.)*+"|\[[\d,\s]++\])'
 )
+_YAML_MESSAGE: Final = re.compile(
+    rb"(?m)^( *+)(- )?((?:message|note):) .*+(?:\n++\1(?(2)  ) .*+)*+"
+)
+_NAME_FIELD: Final = re.compile(rb'"(?:name|image)"\s*+:\s*+"([\w.:/@-]{10,300}+)"')
+_CONTAINER_LOG_COMMAND: Final = re.compile(r"\b(?:crictl|docker|podman|nerdctl)\b")
+"""Matches the programs that print a container's standard error on their own."""
 
 
 def _is_log(request: Request) -> bool:
-    """Return whether the request reads a journal, a log file or the log of a pod."""
+    """Return whether the request reads a journal, a log file, a pod's log, or events as text."""
     if isinstance(request, HostCommand):
         return bool(_LOG_COMMAND.search(request.command))
     return isinstance(request, KubeGet) and bool(_LOG_PATH.match(request.path))
@@ -53,6 +60,9 @@ def _is_log(request: Request) -> bool:
 @without_traceback
 def note_free_text(result: Result) -> None:
     """Have the generated words of a reply's log lines, messages and errors hidden from now on."""
+    if isinstance(result, HttpResponse) and result.status == 200 and not _is_log(result.request):
+        # A message may repeat the name of an object or an image, which is no secret.
+        declare_names(map(bytes.decode, set(_NAME_FIELD.findall(result.body))))
     for text in _list_free_texts(result):
         note_random_words(text)
 
@@ -85,11 +95,14 @@ def withhold_free_text(result: Result) -> Result:
         is_log = result.status == 200 and _is_log(result.request)
         return replace(result, body=_withhold(result.body, is_log=is_log))
     if isinstance(result, CommandResult | ExecResult):
-        return replace(
-            result,
-            stdout=_withhold(result.stdout, is_log=_is_log(result.request)),
-            stderr=withhold_user_fields(result.stderr),
-        )
+        command = result.request.command if isinstance(result, CommandResult) else ""
+        is_log = _is_log(result.request)
+        stdout = _withhold(result.stdout, is_log=is_log)
+        if "kubectl" in command and "yaml" in command and not isinstance(stdout, WithheldOutput):
+            stdout = _YAML_MESSAGE.sub(rb"\1\2\3 " + WITHHELD_MARKER.encode(), stdout)
+        if is_log and _CONTAINER_LOG_COMMAND.search(command):
+            return replace(result, stdout=stdout, stderr=_withhold(result.stderr, is_log=True))
+        return replace(result, stdout=stdout, stderr=withhold_user_fields(result.stderr))
     return result
 
 

@@ -14,6 +14,8 @@ _MIN_LENGTH: Final = 10
 _MIN_AVERAGE_PART_LENGTH: Final = 3
 _MAX_NUMBERS: Final = 2
 """People put up to this many numbers into one word, as in `db01prod2a`."""
+_MAX_SHORT_NAME_LENGTH: Final = 12
+_MAX_RARE_PAIR_SHARE: Final = 0.25
 
 _WORD: Final = re.compile(rf"(?<![A-Za-z0-9])[A-Za-z0-9]{{{_MIN_LENGTH},}}+")
 _PIECE: Final = r"[a-z0-9]*+[A-Z][A-Za-z0-9]*+"
@@ -22,11 +24,18 @@ _JOINED_WORD: Final = re.compile(rf"(?<![A-Za-z0-9]){_PIECE}(?:[-+/_#$%&*!@^~?]{
 _PART: Final = re.compile(
     r"[kK]8s|IPv[46]|[xX]509|[vV]\d(?:alpha|beta)\d|[A-Z]?[a-z]+|[A-Z]+(?![a-z])|\d+"
 )
+_RARE_PAIR: Final = re.compile(
+    r"(?!tw|mb|[cnr]k)(?=[jqxz][a-z]|[a-z][jqz]|[^aeiouy\d][bfkvwx]|[bfgkvw][^aeiouylrs\d]"
+    r"|[cdhmpt][cdgmnp]|(?<!k)\d[a-z])"
+)
+"""Matches before two characters that seldom follow each other in a name, except in `k8s`."""
 _IDENTIFIER: Final = re.compile(
     # An address, a container, a part of a UID, an etcd member, a commit or a digest.
     r"(?:0x)?[0-9a-f]{10,16}|[0-9a-f]{40}|[0-9a-f]{64}"
     # The end of a name. In a long pod name, no hyphen separates the hash from the suffix.
     r"|(?<=-)(?:[a-z0-9]{10,12}|[bcdfghjklmnpqrstvwxz2456789]{13,15}|[0-9a-f]{17})"
+    # The hash in the name of a pod of Longhorn, Rook or the upgrade controller.
+    r"|(?:(?<=instance-manager-)|(?<=-osd-prepare-)|(?<=-with-))[0-9a-f]{12}[a-z0-9]{0,25}"
     # A network interface.
     r"|(?:cali|lxc|veth|enx)[0-9a-f]{7,12}|en(?:(?:np|[Popsfduv])\d{1,5}){2,6}"
     # A field whose short words each have a vowel, such as `dbSizeInUse`.
@@ -92,8 +101,16 @@ def _is_random_word(word: re.Match[str]) -> bool:
     parts = _PART.findall(word[0])
     if sum(map(str.isdigit, parts)) > _MAX_NUMBERS:
         return True
-    is_short_name = len(word[0]) <= 12 and word[0].islower()
-    return not is_short_name and _are_short(parts)
+    if len(word[0]) <= _MAX_SHORT_NAME_LENGTH:
+        return not word[0].islower() and _are_short(parts)
+    return _are_short(parts) or _is_unpronounceable(word[0])
+
+
+def _is_unpronounceable(word: str) -> bool:
+    """Return whether digits and letters of one case follow each other as they do in few names."""
+    if word.isalpha() or not (word.islower() or word.isupper()):
+        return False
+    return len(_RARE_PAIR.findall(word.lower())) >= _MAX_RARE_PAIR_SHARE * len(word)
 
 
 def _are_short(parts: list[str]) -> bool:

@@ -32,6 +32,7 @@ MACHINE_ID = "5c1e7a9b3d2f4e6a8b0c1d3e5f7a9b2c"
 @pytest.fixture(autouse=True)
 def _nothing_is_noted(monkeypatch):
     monkeypatch.setattr(random_words, "_noted_words", set())
+    monkeypatch.setattr(random_words, "_known_words", set())
 
 
 def command(line, stdout="", stderr=""):
@@ -61,6 +62,9 @@ REPLIES = {
     "etcd": command(journal._build_etcd_log_command(wetopi(), wetopi().nodes[0]).command, LINE),
     "reset": command("sudo -n tail -c 9000 /var/lib/reset-1.err", LINE),
     "kubectl logs": command("kubectl -n a logs deploy/b | tail", LINE),
+    "crictl logs": command("sudo crictl logs 3f2a", stderr=LINE),
+    "kubectl describe": command("kubectl -n a describe pod b", LINE),
+    "kubectl get events": command("kubectl get events -A", LINE),
     "pod": response("/api/v1/namespaces/a/pods/b/log?container=c", LINE),
     "event": response("/api/v1/events", {"items": [{"reason": "Failed", "message": LINE}]}),
     "new event": response("/apis/events.k8s.io/v1/events", {"items": [{"note": LINE}]}),
@@ -141,3 +145,18 @@ def test_an_acceptance_that_was_stored_with_the_word_still_counts(has_digests, i
     store(REPLIES["event"])
     assert covers(accepted, [finding])
     assert not covers(accepted, [Finding("pod db fails", details=["it is full"])])
+
+
+def test_an_object_and_its_image_keep_their_names_although_a_message_has_them():
+    name, image = f"backup-{MACHINE_ID}-x2k4p", "app:r8w2kd7xq4mz7c1v"
+    message = f"{name} cannot pull {image} with {SECRET}"
+    store(response("/api/v1/pods", {"name": name, "image": image, "message": message}))
+    assert redact(message) == message.replace(SECRET, "[redacted]")
+
+
+def test_an_object_in_yaml_is_evidence_without_its_messages():
+    text = (
+        "- message: |\n    plumtree\n\n    plumtree\n  phase: Failed\nmessage: a\n  plumtree\nb: c"
+    )
+    stored = withhold_free_text(command("kubectl get application a -o yaml", text)).stdout
+    assert stored == b"- message: [not kept]\n  phase: Failed\nmessage: [not kept]\nb: c"

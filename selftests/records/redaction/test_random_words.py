@@ -1,5 +1,8 @@
 """Words that look generated are hidden, and the names that explain a failure are kept."""
 
+import random
+import string
+
 import pytest
 
 from rke2_acceptance.common.messages.random_words import hide_random_words, list_random_words
@@ -31,6 +34,9 @@ def test_a_generated_word_is_hidden(secret):
         "pod/coredns-7d9f8b6c5d-x2k4p",
         "rke2-snapshot-validation-webhook-with-a-long-name-7d9f8b6c5x2k4p",
         "pvc-3f2a9c1e-7b4d-4e8a-9c2f-1a2b3c4d5e6f",
+        "instance-manager-5d41402abc4b2a76b9719d911017c592",
+        "apply-server-on-cp1-with-0c3e7d8f1a2b3c4d5e6f7a8b9c0d1e-x2k4p",
+        "ghcr.io/k8snetworkplumbingwg/multus-cni postgresql14primary k8sworker01prod",
         "vol-0a1b2c3d4e5f6a7b8",
         "rancher/hardened-etcd:v3.5.21-k3s1-build20250612",
         "pause@sha256:" + "3f2a9c1e" * 8,
@@ -52,3 +58,10 @@ def test_the_name_of_a_node_is_kept_although_it_looks_generated():
     assert hide_random_words(text) != text
     Redactor().declare_public(["dc7k8sw01prd2.example.com"])
     assert hide_random_words(text) == text
+
+
+@pytest.mark.parametrize("letters", [string.ascii_lowercase, string.ascii_uppercase])
+def test_few_secrets_of_one_case_are_missed(letters):
+    choose = random.Random(0).choices
+    secrets = ["".join(choose(letters + string.digits, k=16)) for _ in range(1000)]
+    assert sum(hide_random_words(secret) == secret for secret in secrets) < 30

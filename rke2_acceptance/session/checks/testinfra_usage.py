@@ -61,12 +61,13 @@ _STARTUP_WARNING: Final = re.compile(
 # Programs print these beside a good answer: kubectl, its log, and curl's progress meter.
 _REMARK: Final = re.compile(
     r"No resources found|Defaulted container |Defaulting container |Found \d+ pods"
-    r"|(?i:([\w.-]+: )?warning: )|[IW]\d{4} \d\d:"
-    r"|\s*(% Total |Dload +Upload |\d+ +[\d.]+[kMG]? +\d+ +[\d.]+[kMG]? +\d+ )"
+    r"|command terminated with exit code 1$|(?i:([\w.-]+: )?warning: )|[IW]\d{4} \d\d:"
+    # curl may append its error to the meter's last line.
+    r"|(?!.*curl: \()\s*(% Total |Dload +Upload |\d+ +[\d.]+[kMG]? +\d+ +[\d.]+[kMG]? +\d+ )"
 )
 _FAILURE: Final = re.compile(
     r"(?i)\b(error|fatal|fail(ed|ure)|cannot|can't|could not|couldn't|unable|no such|not found"
-    r"|(is|not) a directory|refused|timed out|invalid|unknown|unrecognized)\b|^curl: \("
+    r"|(is|not) a directory|refused|timed out|invalid|unknown|unrecognized)\b|curl: \("
 )
 _PIPE: Final = re.compile(r"(?<!\|)\|(?!\|)")
 # A line with a pipeline, a list or a substitution has only the exit status of its last command.

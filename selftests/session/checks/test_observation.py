@@ -78,6 +78,12 @@ CASES = [
     ("assert not host.run('echo Warning: v1 is deprecated >&2; false').stdout", "PASS"),
     ("assert not host.run('echo Found 6 pods, using pod/a >&2; false').stdout", "PASS"),
     ("assert not host.run('echo Defaulted container a out of a, b >&2; false').stdout", "PASS"),
+    ("assert not host.run('echo command terminated with exit code 1 >&2; false').stdout", "PASS"),
+    (
+        "assert not host.run('echo \"0 0 0 0 0 0curl: (6) No host\" >&2; false').stdout",
+        "UNKNOWN",
+        "curl: (6)",
+    ),
     ("text = read(host)\n assert is_up(host), text", *DENIED),
     ("text = host.run(READ + ' 2>&1').stdout\n assert is_up(host), text", "PASS"),
     ("text = host.run(READ + ' 2>&1').stdout\n assert not is_up(host), text", "FAIL"),

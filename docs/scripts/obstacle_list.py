@@ -46,7 +46,8 @@ drain. The API and volumes do not refuse it once it has taken a server down. In 
 the killall script and the datastore do.
 - A roll does refuse an etcd server while port 2379 or 2380 is blocked between the servers, \
 unless that server is replaced, or is resumed and no longer votes. It also refuses an agent that \
-reaches port 9345 on no server. `--accept` names both as `next.rejoin`.
+reaches port 9345 on no server. A plain drill's first stop of a voting member is refused for \
+etcd's ports too. `--accept` names all of these as `next.rejoin`.
 - `restore before` fails `startup` while one of etcd's ports is blocked. That can be accepted too.
 - An upgrade may change the version, and a replaced host has gates of its own for its first start.
 - `restore` compares the version with its snapshot, and corrects the servers' tokens itself.

@@ -59,6 +59,7 @@ class Disruption:
         can_read_secrets: False while a rotated key keeps some servers from reading Secrets.
         has_kubeconfig: False if the kubeconfig that the inventory names may not exist yet.
         probes_all_agents: Whether every agent tests its connections before a server goes down.
+        needs_etcd_ports: Whether a blocked port of etcd counts as an obstacle to rejoining.
         is_unknown_accepted: Returns whether the operator accepts that a node cannot be checked.
         list_hosts_behind: Returns the hosts whose SSH connection passes through the named node.
         record_observed: Receives a sentence about what was read, and the question that read it.
@@ -75,6 +76,7 @@ class Disruption:
     can_read_secrets: bool = True
     has_kubeconfig: bool = True
     probes_all_agents: bool = True
+    needs_etcd_ports: bool = False
     is_unknown_accepted: Callable[[str, Finding], bool] = lambda _name, _finding: False
     list_hosts_behind: Callable[[str], Iterable[str]] = lambda _name: ()
     record_observed: Callable[[str, Question], None] = lambda _sentence, _question: None

@@ -276,9 +276,14 @@ class ServerGuard:
         if self._may_be_undoing(node):
             questions = [Question.KILLALL, Question.MOUNTS, *binding]
             policy = {question: policy[question] for question in questions}
-        list_hosts_behind = self.client.bastion.list_hosts_behind
+        build_disruption = partial(
+            Disruption,
+            list_hosts_behind=self.client.bastion.list_hosts_behind,
+            # A member that does not vote must not be kept from its repair.
+            needs_etcd_ports=Question.REJOIN in binding and self._votes.get(node.name, False),
+        )
         for kind in dict.fromkeys(filter(None, map(DISRUPTION_KINDS.get, effects))):
-            disruption = Disruption([node], kind, list_hosts_behind=list_hosts_behind)
+            disruption = build_disruption([node], kind)
             assessment = assess(self.cluster, self.client, disruption, policy, self.accepted)
             killall = assessment.refusals.get(Question.KILLALL, ())
             # Broken settings make the script's effect unknown, and a repair must still run.

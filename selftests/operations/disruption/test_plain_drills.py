@@ -25,3 +25,16 @@ def test_a_server_that_cannot_start_is_refused_after_another_one_but_not_in_tear
     activity = ways.start_plain_drill(lab, ways.Outcome())
     activity.guard.is_in_teardown = True
     ways.announce_command(activity, THIRD, ways.RESTART)
+
+
+def test_a_blocked_etcd_port_refuses_the_stop_unless_it_is_accepted_or_in_teardown(lab):
+    inject(f"port-closed: {{node: {THIRD}, port: 2380}}", lab)
+    activity = ways.start_plain_drill(lab, ways.Outcome())
+    with pytest.raises(DrillRefusedError, match=f"--accept='next.rejoin={SECOND}"):
+        ways.announce_command(activity, SECOND, ways.RESTART)
+    activity = ways.start_plain_drill(lab, ways.Outcome())
+    activity.guard.accepted = {f"next.rejoin={SECOND}": "the drill opens it"}
+    ways.announce_command(activity, SECOND, ways.RESTART)
+    activity = ways.start_plain_drill(lab, ways.Outcome())
+    activity.guard.is_in_teardown = True
+    ways.announce_command(activity, SECOND, ways.RESTART)

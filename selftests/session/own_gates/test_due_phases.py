@@ -65,6 +65,13 @@ def test_a_run_of_a_built_in_phase_does_not_advise_its_drills(repository):
     assert "C.6" not in str(card.rows)
 
 
+def test_a_refused_gate_without_the_marker_is_not_called_a_drill(repository):
+    builder = start(repository, OWN_PHASE + define("'own.2'").replace("def test", "def test_2"))
+    log = decide(decide(builder, "own.1"), "own.2", "UNAUTHORIZED").log
+    (card,) = build_run_cards(list(log.latest_records.values()), log, selected_count=2)
+    assert card.headline.startswith("1 test not run.")
+
+
 def test_no_built_in_phase_is_due_before_the_runbook_has_been_logged():
     builder = LogBuilder().add(LineKind.RUN_START, nodes=NODES, parts=["etcd"], own_gates=True)
     assert "phase C" not in format_status(builder)

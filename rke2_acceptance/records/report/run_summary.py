@@ -274,6 +274,8 @@ def _build_success_card(records: Sequence[GateRecord], log: LogState, run: Logge
     if skipped:
         drills = _list_due_drills(skipped, standing.statuses, log) if standing else []
         not_run = f"{format_count(len(skipped), 'drill')} not run without --authorize=NAME."
+        if any(FindingCode.NOT_AUTHORIZED not in get_finding_codes(r) for r in skipped.values()):
+            not_run = f"{format_count(len(skipped), 'test')} not run."
         card.status = CardStatus.UNAUTHORIZED
         card.gate_names = ", ".join(skipped)
         card.headline = f"{_format_due_drills(drills, log) if drills else not_run} {card.headline}"
@@ -338,6 +340,7 @@ def _list_due_drills(
         gate
         for gate in map(gates.find_gate, gate_ids)
         if gate
+        and gate.drill
         and gate.id not in optional
         and (gate.id not in done or log.current.find_unfinished_attempt(gate.id))
         and log.rules.can_still_run(gate, has_workers=log.current.has_workers)

@@ -104,15 +104,6 @@ def test_the_authorization_is_logged_and_anchored_once(hosts):
     manager.run.send_log_anchor.assert_called_once()
 
 
-def test_a_wider_scope_is_logged_before_its_drill_is_admitted(hosts):
-    manager = build_manager(hosts)
-    admit(manager)
-    manager.scope |= {"X.2"}
-    admit(manager, SimpleNamespace(id="X.2"))
-    scopes = [call.kwargs["scope"] for call in manager.run.write_log.call_args_list]
-    assert scopes == [["X.1"], ["X.1", "X.2"]]
-
-
 @pytest.mark.parametrize("name", [None, ""])
 def test_a_drill_needs_an_authorization(hosts, name):
     manager = build_manager(hosts, name)

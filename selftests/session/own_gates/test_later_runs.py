@@ -41,6 +41,7 @@ class LoggedServers(FakeServers):
 def servers(monkeypatch):
     servers = LoggedServers()
     monkeypatch.setattr(server_guard, "Servers", lambda *_: servers)
+    monkeypatch.setattr(server_guard, "Units", lambda *_: Mock(rke2=lambda _node: servers.unit))
     servers.begin_run()
     return servers
 

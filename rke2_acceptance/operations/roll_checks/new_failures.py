@@ -100,7 +100,7 @@ def is_left_to_workload_gates(finding: Finding, roll: RollContext) -> bool:
 
 def is_left_to_configuration_gate(finding: Finding, roll: RollContext) -> bool:
     """Return whether the gate `configuration` reports these settings, or has had them accepted."""
-    if finding.code != "H13.configuration":
+    if finding.code != "H13.fatal-setting":
         return False
     if find_acceptance(roll.state.accepted, _CONFIGURATION_GATES, [finding.where]):
         return True

@@ -1,8 +1,12 @@
 """Health reports mistakes in RKE2's configuration, and finds RKE2's paths in it."""
 
+from datetime import date
+
 import pytest
 
+from rke2_acceptance.cluster.inventory.cluster import Waiver
 from rke2_acceptance.cluster.transport.remote_client import RemoteClient
+from rke2_acceptance.operations.health.policy import apply_waivers
 from rke2_acceptance.records.report.problems import group_by_cause
 from selftests.operations.health.harness import fault
 
@@ -26,8 +30,19 @@ def drop_in(text):
 )
 def test_only_a_setting_that_rke2_ignores_is_a_warning(lab, text, level, phrase):
     result = lab.run("H13", drop_in(text))
-    assert result.levels == {f"H13.configuration {SERVER}": level}
+    code = "H13.configuration" if level == "WARN" else "H13.fatal-setting"
+    assert result.levels == {f"{code} {SERVER}": level}
     assert phrase in result.text
+
+
+def test_the_waiver_of_a_misspelled_key_hides_no_reset(lab):
+    result = lab.run("H13", drop_in("tls-sans: [a]\ncluster-reset: true"))
+    waiver = Waiver(check="H13.configuration", object=SERVER, who="Ada", until=date.max)
+    waived = (apply_waivers(finding, [waiver], date.min) for finding in result.findings)
+    assert {finding.code: finding.waived for finding in waived} == {
+        "H13.configuration": True,
+        "H13.fatal-setting": False,
+    }
 
 
 @pytest.mark.parametrize(
@@ -38,14 +53,14 @@ def test_a_unit_is_enabled_only_once_its_settings_are_safe(lab, text, is_advised
     result = lab.run("H13", drop_in(text), fault("server-disabled", node=SERVER))
     (disabled,) = (finding for finding in result.findings if finding.code == "H13.disabled")
     assert ("systemctl enable" in " ".join(disabled.fix)) is is_advised
-    assert ("H13.configuration" in result.codes) is not is_advised
+    assert ("H13.fatal-setting" in result.codes) is not is_advised
 
 
 def test_the_settings_of_a_stopped_unit_are_on_its_card(lab):
     result = lab.run("H13", drop_in("a: b\n c: d"), fault("server-stopped", node=SERVER))
     (problem,) = group_by_cause(result.findings)
     assert problem.main.code == "H13.stopped"
-    assert "H13.configuration" in {finding.code for finding in problem.symptoms}
+    assert "H13.fatal-setting" in {finding.code for finding in problem.symptoms}
 
 
 def move_data(world):

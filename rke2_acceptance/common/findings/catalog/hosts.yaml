@@ -504,7 +504,7 @@ H13.disabled:
   meaning: The unit of RKE2 or keepalived will not start at the next boot.
   repair: >-
     Enable the unit with systemctl, which does not restart it. For RKE2's unit, first correct any
-    failure of `H13.configuration` on that node.
+    `H13.fatal-setting` on that node.
   effects: [harmless]
 
 H13.restarts:
@@ -522,14 +522,20 @@ H13.restarts:
 
 H13.configuration:
   policy: []
-  meaning: >-
-    RKE2's settings cannot be parsed, still have `cluster-reset` or a restore path, or have a
-    misspelled key. RKE2 ignores such a key. With any of the others, its next start fails or resets
-    etcd.
-  limit: A misspelled key only warns, and the others fail.
+  meaning: RKE2's configuration files have a misspelled key, which RKE2 ignores.
+  limit: There is no threshold, and it only warns.
   repair: >-
     Correct the file before RKE2 restarts. A corrected key takes effect at that restart, so first
     check that you still want its value.
+  effects: [harmless]
+
+H13.fatal-setting:
+  policy: []
+  meaning: >-
+    RKE2's settings cannot be parsed, or still have `cluster-reset` or a restore path. Its next
+    start fails or resets etcd.
+  limit: There is no threshold.
+  repair: Correct the file before RKE2 restarts or the node reboots.
   effects: [harmless]
 
 H13.restore-guard:

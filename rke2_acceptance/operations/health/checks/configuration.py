@@ -29,18 +29,24 @@ def check_configuration(ctx: HealthContext, node: Node) -> Iterator[Finding]:
     """Yield failures for a restore's guard and for fatal settings, and warn of misspelled keys."""
     with suppress(InvalidFileError):
         yield from _check_restore_guard(ctx, node)
-    findings = list_fatal_settings(ctx, node)
+    # These have a code of their own, so that the waiver of a misspelled key does not cover them.
+    for finding in list_fatal_settings(ctx, node):
+        yield _classify(ctx, node, finding, code="H13.fatal-setting")
     with suppress(InvalidFileError):
-        findings += check_ignored_keys(node, ctx.query(Startup).settings(node))
-    for finding in findings:
-        yield Finding(
-            finding,
-            code="H13.configuration",
-            where=node.name,
-            urgency=Urgency.AT_RISK,
-            # The card about a unit that is down says why, and whether it may be started.
-            symptom_of=[node_cause(node.name)] if _is_known_to_be_down(ctx, node) else (),
-        )
+        for finding in check_ignored_keys(node, ctx.query(Startup).settings(node)):
+            yield _classify(ctx, node, finding, code="H13.configuration")
+
+
+def _classify(ctx: HealthContext, node: Node, finding: Finding, code: str) -> Finding:
+    """Return a finding about the node's settings as one of health."""
+    return Finding(
+        finding,
+        code=code,
+        where=node.name,
+        urgency=Urgency.AT_RISK,
+        # The card about a unit that is down says why, and whether it may be started.
+        symptom_of=[node_cause(node.name)] if _is_known_to_be_down(ctx, node) else (),
+    )
 
 
 def list_fatal_settings(ctx: HealthContext, node: Node) -> list[Finding]:

@@ -70,7 +70,8 @@ def list_target_options(config: pytest.Config, inventory: Path | None) -> list[s
         options.append("--ask-sudo-password")
     if config.option.lab or inventory is None:
         return options
-    kept = [word for word in options if not word.startswith(("--ssh=", "--sudo-password-hosts"))]
+    replaced = ("--ssh=", "--inventory=", "--sudo-password-hosts")
+    kept = [word for word in options if not word.startswith(replaced)]
     if password := config.stash[CLIENT].bastion.sudo_password:
         cluster = config.stash[CLUSTER]
         permitted = password.list_permitted_nodes(cluster)

@@ -1,11 +1,17 @@
 """Tests that a panic in the CSI driver's logs fails F2.e, whichever volume it is about."""
 
+import re
 from dataclasses import replace
+from urllib.parse import parse_qs, urlsplit
 
 import pytest
 
+from rke2_acceptance.cluster.queries.requests import HttpResponse, KubeGet
 from rke2_acceptance.components.ceph.csi.logs import check_csi_errors_resolved
+from rke2_acceptance.components.ceph.csi.volume_lifecycle import VolumeLifecycle
+from selftests.components.ceph.ceph import CephApi
 from selftests.components.ceph.test_csi_logs import GOOD, INFO, VOLUME_NAMES, log
+from selftests.components.world import AT
 
 ERROR = "E0830 03:00:01.000000       1 utils.go:1]"
 OF_THE_VOLUME = f"{ERROR} Req-ID: pvc-1111 GRPC error: rpc error: code = Internal desc = panic boom"
@@ -53,3 +59,40 @@ def test_the_success_of_another_container_excuses_no_panic():
 @pytest.mark.parametrize("line", [f"{INFO} panic: no", f"{ERROR} claim no-panic: not found"])
 def test_the_mere_word_is_no_panic(line):
     assert check_csi_errors_resolved(log(line, GOOD), VOLUME_NAMES) == ()
+
+
+class PanickedDriverApi(CephApi):
+    """A fake API whose driver panicked at 11:55, and that stamps new objects with `created_at`."""
+
+    created_at = "12:00:00"
+
+    def _put(self, path, body):
+        created = super()._put(path, body)
+        created["metadata"]["creationTimestamp"] = f"2026-11-30T{self.created_at}Z"
+        return created
+
+    def _answer(self, request):
+        if not isinstance(request, KubeGet) or "/log?" not in request.path:
+            return super()._answer(request)
+        (since,) = parse_qs(urlsplit(request.path).query)["sinceTime"]
+        is_read = since <= "2026-11-30T11:55:00Z"
+        body = f"2026-11-30T11:55:00.500000000Z {ERROR} panic occurred: boom\n" if is_read else ""
+        return HttpResponse(request, 200, body.encode(), AT, 0.1)
+
+
+def run_volume_test(now):
+    api = PanickedDriverApi()
+    api.created_at = now
+    lifecycle = VolumeLifecycle(api.trial("F2.volume"))
+    lifecycle.provision()
+    lifecycle.delete_claim()
+    return check_csi_errors_resolved(*lifecycle.fetch_driver_logs(), lifecycle.deleted_volume)
+
+
+def test_the_volume_test_passes_at_the_printed_time_and_no_earlier():
+    first, *_ = run_volume_test("12:00:00")
+    assert first.level == "FAIL"
+    assert run_volume_test("12:05:00")[0].level == "FAIL"
+    printed = re.search(r"again, at (\S+)Z or later", first)[1]
+    # The only warning is that these logs are empty.
+    assert [finding.level for finding in run_volume_test(printed)] == ["WARN"]

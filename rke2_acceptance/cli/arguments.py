@@ -5,6 +5,7 @@ PYTEST_DONT_REWRITE: the command imports this module before pytest starts.
 
 from __future__ import annotations
 
+import re
 from itertools import pairwise
 from typing import Any, Final
 
@@ -70,7 +71,7 @@ def split_positional(arguments: list[str]) -> tuple[list[str], list[str]]:
     user_options = find_user_options(arguments)
     for previous, argument in pairwise(["", *arguments]):
         is_value = previous in user_options or may_take_value(previous)
-        is_option = argument.startswith("-") and argument != "-"
+        is_option = re.match(r"-\S", argument)  # A text may start with a bullet.
         (options if is_value or is_option else positional).append(argument)
     return positional, options
 

@@ -57,7 +57,11 @@ class LogHolder:
             if not run.selected:
                 run.add_note(_UNKNOWN_NOTE.format(error))
             return
-        if not (self._difference and self._difference.is_copy):
+        if not self._difference:
+            return
+        if not self._difference.is_copy:
+            if not run.selected:
+                run.add_note(f"{self._difference.description}, so the holder will not see this")
             return
         # Only this log knows what its drill has left, and a recovery is never refused.
         drills = find_unfinished_drills(log.lines)

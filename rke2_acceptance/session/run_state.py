@@ -98,7 +98,7 @@ class RunState:
         request = HostCommand(self.cluster.admin_host, command, self.cluster.limits.command)
         result = self.client.refresh([request])[request]
         if not isinstance(result, CommandResult):
-            raise InconclusiveError("no response")
+            raise InconclusiveError(getattr(result, "reason", "no response"))
         if result.rc != 0:
             raise InconclusiveError(result.stderr_text or f"exited with status {result.rc}")
         return result.text

@@ -158,6 +158,15 @@ def test_an_unrelated_log_runs_no_drill_until_it_takes_over(run_gate, open_log):
     open_log("ben")[1].block_drill_of_other_log()
 
 
+def test_a_decision_in_an_unrelated_log_names_the_holder(run_gate, open_log):
+    run_gate("ana")
+    run_gate("ben")
+    for name, count in (("ben", 1), ("ana", 0)):
+        run, log_holder = open_log(name, gates=())
+        log_holder.refuse_outdated_copy()
+        assert [note[:7] for note in run.notes] == ["ana has"] * count
+
+
 def test_a_decision_is_recorded_if_the_admin_host_cannot_say(run_gate, open_log, tmp_path):
     run_gate("ana")
     file = tmp_path / ".rke2-apply-log/shop.holder"

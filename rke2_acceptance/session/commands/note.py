@@ -57,8 +57,14 @@ def pytest_collection(session: pytest.Session) -> bool:
     # The command line is logged too, and its quoting could keep a secret from being recognized.
     sys.argv[:] = [text if argument == typed else argument for argument in sys.argv]
     gate_id = _find_gate_id(config)
+    had_log = target.has_log(config)
 
     def write(run: Run) -> list[Card]:
+        if not had_log:
+            run.add_note(
+                f"this starts a new apply log in {run.ledger.folder}. If the cluster already has "
+                "one, repeat the note with --reports=DIR."
+            )
         run.write_log(LineKind.NOTE, gate=gate_id, name=run.operator, text=text)
         if text != " ".join(typed.split()):
             run.add_note("what looks like a secret was left out of the note; treat it as exposed")

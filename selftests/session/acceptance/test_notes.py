@@ -7,7 +7,7 @@ from selftests.session.suite import begin, log_lines
 
 pytestmark = pytest.mark.thorough
 SECRET = "Xk29fjq8Lm3zPq77"
-TEXT = 'ran <img src=x onerror=alert(1)> again, it\'s "changed=0" & fine'
+TEXT = '- ran <img src=x onerror=alert(1)> again, it\'s "changed=0" & fine'
 
 
 def note(reports, *arguments):
@@ -18,6 +18,7 @@ def test_a_note_stays_text_loses_its_secret_and_is_verified(tmp_path, capsys):
     result = note(tmp_path, f"{TEXT}; password='{SECRET}'", "--operator=Ada", "--gate=E.0")
     assert result.status == 0, result.text
     assert "treat it as exposed" in result.text
+    assert "starts a new apply log" in result.text
     assert SECRET not in result.text
     assert [line["kind"] for line in log_lines(tmp_path)] == ["run-start", "note", "run-end"]
     folder = tmp_path / "lab"

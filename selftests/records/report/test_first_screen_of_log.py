@@ -83,5 +83,11 @@ def test_notes_that_do_not_fit_are_counted_and_follow_whole(done):
     assert "decision 0." in render_part(done.log, '<h2 id="notes"', "</section>")
 
 
+def test_notes_in_capitals_take_more_room(done):
+    for _ in range(8):
+        done.add(LineKind.NOTE, name="Ada", text="WE ROLLED BACK. " * 7)
+    assert "5 earlier notes below" in render_signed_text(done)
+
+
 def test_a_phase_counts_gates_and_not_nodes(done):
     assert "the workers join 6 PASS" in render_part(done.log, '<h2 id="gates"', "</section>")

@@ -94,8 +94,9 @@ def fit_on_first_screen(
 
 
 def _count_lines(*texts: str) -> int:
-    """Return how many lines of the screen the texts take together."""
-    return len(", ".join(texts)) // _LINE_LENGTH + 1
+    """Return how many lines of the screen the texts take together. Capitals are wider."""
+    text = ", ".join(texts)
+    return (len(text) + sum(map(str.isupper, text)) // 3) // _LINE_LENGTH + 1
 
 
 def _count_fitting(heights: Sequence[int], limit: int) -> int:

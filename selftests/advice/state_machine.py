@@ -26,8 +26,8 @@ from rke2_acceptance.records.applylog.state.done_progress import (
 from rke2_acceptance.records.applylog.state.gate_status import StatusEvaluator, list_gate_statuses
 from rke2_acceptance.records.applylog.state.log_state import LogState
 from rke2_acceptance.records.report import console, run_summary
+from rke2_acceptance.records.report.pages import templating
 from rke2_acceptance.records.report.pages.render import RunHistory, render_log_page
-from rke2_acceptance.records.report.pages.templating import get_jinja_environment
 from rke2_acceptance.records.standing import advice
 from rke2_acceptance.records.standing.decision import compute_standing
 from selftests.advice import restores
@@ -108,11 +108,15 @@ class StateMachine:
     def withdraw_acceptance(self, choice):
         """Withdraw an acceptance, which must give back its failure and change no other verdict."""
         before = self._get_verdicts()
-        accepted = [key for key, verdict in before.items() if verdict is Verdict.ACCEPTED]
+        valid = self.log.historical.records
+        accepted = [key for key in before if before[key] is Verdict.ACCEPTED and key in valid]
         for key in (accepted * (choice + 1))[choice : choice + 1]:
             assert self.run(f"'--accept={key}: not done: a mistake' --operator=Grace"), "refused"
             after = self._get_verdicts()
-            assert after[key] in {Verdict.FAIL, Verdict.UNKNOWN}, f"{key} is still accepted"
+            # If only a lost connection was accepted, the verdict before it counts again.
+            status = self.get_status(key)
+            verdict = (status.unreached or status.record).verdict
+            assert verdict in {Verdict.FAIL, Verdict.UNKNOWN}, f"{key} is still accepted"
             assert after == before | {key: after[key]}, "a withdrawal has changed another verdict"
 
     def accept_failure(self, gate_id):
@@ -325,25 +329,30 @@ class StateMachine:
     def assert_first_screen_is_current(self):
         """Assert that all views mark each row alike, and that nothing superseded is signed."""
         log, ledger = self.log, self.world.ledger
-        screen = render_signed_part(log)
+        standing = compute_standing(log)
+        # Each view would compute the same standing again, which takes half of its time.
+        with (
+            mock.patch.object(console, "compute_standing", return_value=standing),
+            mock.patch.object(templating, "compute_standing", return_value=standing),
+        ):
+            screen = render_signed_part(log)
+            status = "\n".join(console.format_status_lines(log, ledger.now, show_all=True))
+            done_text = "\n".join(console.format_done_lines(log))
         on_page = re.findall(
             r'<b class="mark \w+">(.*?)</b>\s*<span>(.*?)(?: <span|</span>)', screen
         )
         rows = [(html.unescape(claim), mark) for mark, claim in on_page]
-        status = "\n".join(console.format_status_lines(log, ledger.now, show_all=True))
         assert re.findall(r"(?m)^  (\S.*) \[([^][]+)]$", status.partition("Done:\n")[2]) == rows, (
             "`status` has other rows"
         )
-        done = re.findall(
-            r"(?m)^(\w+) +35\S+ +(.*) \[(.*)]$", "\n".join(console.format_done_lines(log))
-        )
+        done = re.findall(r"(?m)^(\w+) +35\S+ +(.*) \[(.*)]$", done_text)
         assert [row[1:] for row in done] == [row for row in rows if row[1] != "left out"], (
             "`log dod` has other rows"
         )
         for state, claim, mark in done:
             assert (state == "met") is mark.startswith(("measured", "stated")), f"{claim} is {mark}"
 
-        statuses = list_gate_statuses(log)
+        statuses = standing.statuses
         reasons = {
             status.record.acceptance.reason
             for status in statuses
@@ -405,7 +414,7 @@ def _assert_only_attestation_is_lost(before, log, gate_id, *, was_run):
 
 def render_signed_part(log):
     """Return the HTML of the first screen. The rest of the page would take most of the time."""
-    environment = get_jinja_environment()
+    environment = templating.get_jinja_environment()
     first_screen = environment.get_template("approval.html")
     with mock.patch.object(environment, "get_template", wraps=environment.get_template) as load:
         load.side_effect = lambda name, *_: first_screen if name == "log.html" else mock.DEFAULT
@@ -435,13 +444,14 @@ def _prepare(start):
     return pickle.dumps(world)
 
 
-def replay(start, steps, *, compares_views=False):
+def replay(start, steps):
     """Return the state machine after these steps."""
     machine = StateMachine(pickle.loads(_prepare(start)))
     for name, *arguments in steps:
+        length = len(machine.world.ledger.lines)
         getattr(machine, name)(*arguments)
         machine.assert_proof_is_recent()
-        if compares_views:
+        if len(machine.world.ledger.lines) != length:
             machine.assert_first_screen_is_current()
     return machine
 
@@ -501,7 +511,7 @@ def draw_sequence(seed):
 def find_violation(start, steps, *, compares_views):
     """Return the message of the first assertion that the sequence breaks, or an empty string."""
     try:
-        machine = replay(start, steps, compares_views=compares_views)
+        machine = replay(start, steps)
         if compares_views:
             machine.assert_views_agree()
         machine.assert_advice_leads_to_the_end()

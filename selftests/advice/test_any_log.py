@@ -7,8 +7,9 @@ Each seed draws a sequence of 30 steps for the state machine, which asserts thes
    adoption of F6-2R after it.
 3. At the end, the commands that `status` prints all pass, repeat no drill in vain, and leave
    nothing open. A gated restore meets its rows only if it has brought a snapshot back.
-4. In every tenth sequence, all views agree about each row after each step, and the page's first
-   screen quotes nothing that was superseded. At its end, a checkpoint changes no view.
+4. After each step, all views agree about each row, and the page's first screen quotes nothing that
+   was superseded.
+5. At every tenth end, a checkpoint changes no view.
 """
 
 import pytest

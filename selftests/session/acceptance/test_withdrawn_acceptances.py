@@ -74,6 +74,14 @@ def test_a_sentence_that_starts_with_the_words_is_a_reason(machine):
     assert "to withdraw it, use --accept=" in "".join(run.notes)
 
 
+@pytest.mark.thorough
+def test_a_lost_connection_is_open_again_and_keeps_the_pass_before_it(monkeypatch):
+    disconnect_hosts(monkeypatch)
+    steps = [("lose_connection", "--gate=0.6"), ("accept",), ("withdraw_acceptance", 0)]
+    status = replay("adopted", steps).get_status("0.6")
+    assert (status.record.verdict, status.unreached.verdict) == (Verdict.PASS, Verdict.UNKNOWN)
+
+
 def test_the_words_never_accept_an_obstacle_of_a_roll():
     with pytest.raises(pytest.UsageError, match="withdraws only"):
         split_acceptances(["H6: not done: there is no tape"], str)

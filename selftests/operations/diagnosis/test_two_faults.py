@@ -116,6 +116,20 @@ def test_either_side_of_a_reset_can_be_kept(lab):
     assert advise(lab, [START_SERVERS], "etcd")[-1] == START_SERVERS
 
 
+def test_a_server_that_does_not_answer_is_not_started_beside_a_reset_one(lab):
+    lab.apply(fault("node-dead", node=FIRST), *stop(SECOND), *stop(THIRD), reset(SECOND))
+    printed = advise(lab, [START_SERVERS], "etcd")
+    assert printed[0].startswith(f"Do not start RKE2 on {FIRST}: {SECOND} has been reset")
+    assert printed[-1] == f"Start RKE2 only on {SECOND}."
+    change(lab, remove_database(SECOND))
+    assert advise(lab, [START_SERVERS], "etcd")[-1] == START_SERVERS
+
+
+def test_a_database_is_not_called_missing_if_its_directory_was_not_examined(lab):
+    lab.apply(*stop(SECOND), remove_database(SECOND), configure(SECOND, "data-dir: /srv/my data"))
+    assert list(advise(lab, [START], SECOND)) == [START]
+
+
 def test_a_running_server_that_was_reset_is_not_restarted(lab):
     lab.apply(reset(FIRST))
     assert advise(lab, [RESTART], FIRST)[0].startswith(f"Do not restart RKE2 on {FIRST}: it has")

@@ -32,3 +32,12 @@ def test_an_api_server_that_does_not_take_the_request_is_not_checked(lab, rc, st
     result = lab.run("H34", curl_fails(rc, stdout, "failed"))
     assert result.findings == []
     assert list(result.facts["left_out"]) == [f"the API server on {SERVER}"]
+
+
+@pytest.mark.parametrize(
+    ("rc", "error"), [(127, "sh: 1: curl: not found"), (2, "curl: option --fail-early: is unknown")]
+)
+def test_a_server_without_a_usable_curl_is_not_checked(lab, rc, error):
+    result = lab.run("H34", reply(SERVER, "proxy/healthz", "", rc=rc, stderr=error))
+    assert result.findings == []
+    assert list(result.facts["left_out"]) == [f"the API server on {SERVER}"]

@@ -26,7 +26,7 @@ _MAX_NODES: Final = 16
 """A server tries its nodes in turn, and usually lacks the tunnels of all or of none."""
 _STATUS: Final = re.compile(r"(?m) ([0-9]{3})$")
 _CURL_TIMED_OUT: Final = 28
-_CURL_ERROR: Final = re.compile(r"curl: \(\d+\)|sudo: ")
+_CURL_ERROR: Final = re.compile(r"\bcurl\b|sudo: ")
 
 
 def check_tunnels(ctx: HealthContext) -> Iterator[Finding]:

@@ -106,8 +106,9 @@ def explain_health_rows(
         rows = rows | {"fix": _list_remaining_repairs(main, primary)}
     if primary and all((row.is_conclusive or row.chain) and row.diagnose for row in primary):
         rows = rows | {"diagnose": []}
-    # A rule on state is a finding too, and its words are not repeated as a suspect.
-    headlines = {finding.observed for finding in findings}
+    # A rule on state is a finding too, and its words are not repeated as a suspect. Those of
+    # an effect are, because the console may leave the effect out.
+    headlines = {finding.observed for finding in findings if finding.id in own_ids}
     selected = [
         replace(row, suspect="") if row.suspect in headlines else row for row in primary + others
     ]
@@ -267,7 +268,9 @@ def add_explanations(
     added = {
         "logged": quotes[:_MAX_QUOTES],
         "examined": merge({node: row.examined for node, row in by_node.items()}, is_named=True),
-        "suspect": merge({node: [row.suspect] for node, row in by_node.items()}),
+        "suspect": merge(
+            {node: [row.suspect.removeprefix(f"{node}: ")] for node, row in by_node.items()}
+        ),
         "diagnose": [command for row in by_node.values() for command in row.diagnose],
         "fix": [*shared, *merge(repairs)],
     }

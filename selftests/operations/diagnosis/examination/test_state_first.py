@@ -187,3 +187,13 @@ def test_a_card_inherits_the_explanation_of_a_related_symptom(monkeypatch, chang
     rows = explain_health_rows({"fix": ["General advice."]}, [main, symptom], [])
     assert rows.get("suspect") == (["a reason"] if is_inherited else None)
     assert rows["fix"] == ["Its repair." if is_inherited else "General advice."]
+
+
+def test_a_suspect_is_printed_although_an_effect_has_the_same_words(monkeypatch):
+    main = Finding("no quorum", code="H10.quorum", where="etcd")
+    effect = Finding("a bad setting", code="H13.configuration", where="a", cause="settings")
+    row = Explanation("a", suspect=effect.observed, fix=("Remove it.",), findings=(main.id,))
+    monkeypatch.setattr(
+        "rke2_acceptance.records.report.explanations.get_explanations", lambda _: [row]
+    )
+    assert explain_health_rows({}, [main, effect], [])["suspect"] == ["a: a bad setting"]

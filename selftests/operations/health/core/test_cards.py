@@ -84,6 +84,11 @@ def test_a_card_begins_with_the_suspect_and_its_repair(is_health):
     assert list_labels(card) == ["suspect", "fix", "logged", "examined", "observed", "diagnose"]
 
 
+def test_a_suspect_names_its_node_once():
+    explanations = [Explanation(node, suspect=f"{node}: a bad file") for node in "ab"]
+    assert add_explanations({}, explanations, "etcd")["suspect"] == ["a, b: a bad file"]
+
+
 def test_without_a_suspect_the_repair_follows_the_headline():
     finding = DOWN.copy_with(details=("no Lease",), diagnose=("uptime",), fix=("Start it.",))
     (card,) = cards_of([finding], [symptom("H30.replicas", "a/b")])

@@ -330,6 +330,7 @@ class StateMachine:
         """Assert that all views mark each row alike, and that nothing superseded is signed."""
         log, ledger = self.log, self.world.ledger
         standing = compute_standing(log)
+        templating.get_jinja_environment()  # It is cached, and must keep the real function.
         # Each view would compute the same standing again, which takes half of its time.
         with (
             mock.patch.object(console, "compute_standing", return_value=standing),

@@ -53,7 +53,16 @@ def test_check_mode_reads_the_roll_and_connects_to_no_node(tmp_path):
     # Any task on a node would fail, because its SSH client is `false`.
     hosts = "[rke2_servers]\nrke-cp01 ansible_ssh_executable=/bin/false\n"
     (tmp_path / "hosts.ini").write_text(hosts)
+    # The playbook always names an inventory, which the suite refuses beside --lab.
+    command = tmp_path / "without-inventory"
+    command.write_text(
+        "#!/bin/sh\n"
+        'for word; do shift; [ "$word" = --inventory=unused.yaml ] || set -- "$@" "$word"; done\n'
+        'exec rke2-acceptance "$@"\n'
+    )
+    command.chmod(0o755)
     variables = {
+        "rke2_acceptance_command": str(command),
         "rke2_version": "v1.36.4+rke2r1",
         "rke2_inventory": "unused.yaml",
         "rke2_acceptance_options": ["--lab", "--reports=reports"],

@@ -65,7 +65,7 @@ class CommandOutput:
 
     exit_code: int
     lines: Iterable[str]
-    stream: TextIO | None
+    stream: TextIO
 
 
 def main(arguments: Sequence[str] | None = None) -> int:
@@ -121,8 +121,6 @@ def _run_command(options: argparse.Namespace) -> CommandOutput:
 
 def _write_output(output: CommandOutput) -> int:
     """Print the output and return the exit status, which is nonzero if printing failed."""
-    if output.stream is None:
-        return output.exit_code or EXIT_NO_LOG
     try:
         for line in output.lines:
             # The line may quote directory names and options, which can contain any character.

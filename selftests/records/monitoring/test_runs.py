@@ -25,7 +25,7 @@ def parse(result):
 
 def run_custom_check(tmp_path, body, *options, **environment):
     """Run a health check that contacts nothing."""
-    source = f"import pytest, signal, time\n@pytest.mark.health\ndef test_it(run):\n    {body}\n"
+    source = f"import pytest, signal, time\n@pytest.mark.health\ndef test_it(run, record):\n    {body}\n"
     (tmp_path / "test_own.py").write_text(source)
     (tmp_path / "pytest.ini").write_text("[pytest]\nmarkers = health\n")
     common = ["-m", "health", "-k", "test_it", f"--inventory={WETOPI}", f"--reports={tmp_path}/r"]
@@ -148,7 +148,7 @@ def test_the_deadline_ends_the_run(tmp_path, hook, body):
 @pytest.mark.thorough
 @pytest.mark.parametrize(("level", "status"), [("failure", 0), ("warning", 1)])
 def test_fail_on_decides_whether_a_warning_fails(tmp_path, level, status):
-    body = "print('noise'); run.record('remarks', ['soon'])"
+    body = "print('noise'); record('remarks', ['soon'])"
     result = run_custom_check(tmp_path, body, f"--fail-on={level}", "--format=json", "-s")
     assert (result.status, json.loads(result.screen)["status"]) == (status, "WARN")
 

@@ -46,10 +46,10 @@ def test_full_disk_prints_one_message(ledger, command):
 
 @pytest.mark.thorough
 @pytest.mark.parametrize("command", COMMANDS)
-def test_closed_stdout_is_an_error(ledger, command):
+def test_closed_stdout_does_not_change_the_exit_status(ledger, command):
     for where in (">&-", ">&- 2>&-"):
         result = shell(ledger, command, where)
-        assert (result.returncode, result.stdout, result.stderr) == (2, "", "")
+        assert (result.returncode, result.stdout, result.stderr) == (0, "", "")
 
 
 @pytest.mark.thorough

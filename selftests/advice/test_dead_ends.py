@@ -276,6 +276,15 @@ def test_a_refusal_takes_back_only_its_own_start_of_a_users_drill(starts):
         ("running", [("run", "-m gate_b"), ("run", "-m gate_c"), ("drill", "C.5", "is killed")]),
         (
             "running",
+            [
+                ("run", "-m gate_b"),
+                ("run", "-m gate_c"),
+                ("drill", "C.5", "is refused"),
+                ("restore_by_hand",),
+            ],
+        ),
+        (
+            "running",
             [("adopt", ADOPTIONS[4]), ("adopt", ADOPTIONS[1]), ("drill", "W-1", "is killed")],
         ),
     ],

@@ -63,7 +63,7 @@ def has_restore_test(log: LogState) -> bool:
 
 
 def list_unfinished_drills(statuses: Iterable[GateStatus], log: LogState) -> list[Gate]:
-    """Return the open drills that were killed, or that a repeated restore test did not reach.
+    """Return the open drills that were killed or failed, or that a restore test did not reach.
 
     Only drills that an adoption would otherwise attest are returned.
     """
@@ -73,8 +73,15 @@ def list_unfinished_drills(statuses: Iterable[GateStatus], log: LogState) -> lis
         for status in statuses
         if status.gate.drill and status.gate.adoptable
         if not (status.counts_as_done or status.caveat)
-        if status.key in stale_keys or log.current.find_unfinished_attempt(status.gate.id)
+        if status.key in stale_keys
+        or log.current.find_unfinished_attempt(status.gate.id)
+        or _has_failed(log.historical.records.get(status.key))
     ]
+
+
+def _has_failed(record: GateRecord | None) -> bool:
+    """Return whether the gate has run and did not pass, which no adoption overrides."""
+    return bool(record and was_measured(record) and not record.verdict.satisfies_dependents)
 
 
 def describe_repair(record: GateRecord) -> str:

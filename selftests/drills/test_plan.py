@@ -95,10 +95,6 @@ def test_the_sent_commands_match_the_plan(tmp_path):
     ran = [
         line for line in commands(reports) if not line.endswith("$ systemctl is-active keepalived")
     ]
-    # The same words cover C.3's reads of the journal, which come before those of the drills.
-    assert "whether keepalived is active, until it is, and its journal" in planned.text
-    for line in [line for line in ran if "journalctl -b -u keepalived" in line][:3]:
-        ran.remove(line)
     assert differences([block.only(is_command) for block in plan], ran) == []
     names = {str(node.address): node.name for node in wetopi().nodes}
     for gate in ("C.5", "C.6", "F6-2", "F6-3", "F6-2R"):

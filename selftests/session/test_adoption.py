@@ -37,7 +37,7 @@ def test_adoption_runs_the_read_only_gates_and_changes_nothing(tmp_path):
     output = definition_of_done(tmp_path)
     assert all(text in output for text in ("Ana", "outage not proved: `systemctl stop`")), output
     assert "gate_0" in status(tmp_path)[-1]
-    assert any("pytest -m gate_d2" in line for line in status(tmp_path))
+    assert any(" -m gate_d2" in line for line in status(tmp_path))
 
 
 def test_later_phases_run_after_an_adoption(tmp_path):

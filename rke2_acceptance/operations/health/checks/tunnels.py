@@ -57,9 +57,11 @@ def _check_server(ctx: HealthContext, server: Node, names: Sequence[str]) -> Ite
     if not isinstance(result, CommandResult):
         ctx.leave_out(portion, not_checked_because("its host did not answer"))
         return
-    if result.rc == 0:
-        return
     statuses = _STATUS.findall(result.text)[: len(names)]
+    if result.rc == 0:
+        if len(statuses) < len(names):
+            ctx.leave_out(portion, not_checked_because("curl did not print each response's status"))
+        return
     error = excerpt(result.stderr_text)
     is_measured = bool(statuses) and statuses[-1].startswith("5")
     # A timeout before any answer may be the API server's own, which H35 reports.

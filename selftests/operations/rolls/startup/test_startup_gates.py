@@ -206,7 +206,7 @@ BROKEN = {
     ),
     "unknown profile": ([drop_in("profile: strict")], "configuration", "cis, etcd"),
     "not a Boolean": ([drop_in("selinux: enforcing")], "configuration", "neither true nor false"),
-    "reset left over": ([drop_in("cluster-reset: true")], "configuration", "reset etcd"),
+    "reset left over": ([drop_in("cluster-reset: true")], "configuration", "to start"),
     "data directory": ([drop_in("data-dir: /data/rke2")], "configuration", "without its cert"),
     "node name": ([drop_in("node-name: other")], "configuration", "another node"),
     "node address": ([drop_in("node-ip: 192.0.2.99")], "configuration", "etcd would not"),

@@ -93,7 +93,8 @@ def assert_pytest_accepts(arguments, reports):
     discovers = not names.isdisjoint({"--ssh", "--kubeconfig", "--context"})
     if "--accept" in names and "--operator" in names:
         # This refusal also comes after the options have been parsed.
-        assert "the log has no result of it" in suite(*arguments, *extra).text
+        text = suite(*arguments, *extra).text
+        assert re.search("the log has no result of it|no acceptance to withdraw", text), text
         return
     if "--clear-latch" in names:
         # Without a scenario, no server of the lab runs, so the cluster has not recovered.
@@ -133,6 +134,9 @@ def test_rke2_acceptance_command_is_accepted(command, tmp_path, monkeypatch):
             assert "log" in SUBCOMMANDS
         case ["lab", *lab_arguments]:
             build_lab_parser().parse_args(lab_arguments)
+        case ["note", *_]:
+            result = suite(*arguments, "--lab", f"--reports={reports}", is_command=True)
+            assert result.status == 0, result.text
         case ["log" | "status", *_]:
             assert dispatch._dispatch([*arguments, f"--reports={reports}"]) == EXIT_NO_LOG
         case ["backup", *_, "--token-file=saved-token"]:

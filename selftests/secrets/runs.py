@@ -68,7 +68,7 @@ SEQUENCES = {
     "discovery and network": [
         Run(f"ping {WORKING} {SUDO}"),
         Run(f"init --ssh=rke-cp01 {BROKEN}"),
-        Run(f"network --json {BROKEN}", "condition stderr", 1),
+        Run(f"network --json {BROKEN}", "stderr", 1),
     ],
     "preflight": [
         # Its hosts get as far as curl only if they receive the sudo password.
@@ -92,14 +92,14 @@ SEQUENCES = {
         Run(f"upgrade next rke-cp01 {WORKING}", "stderr"),
         Run(f"upgrade node rke-cp01 {WORKING}", "stderr"),
         Run(f"upgrade watch {BROKEN}", "stderr", 1),
-        Run(f"upgrade after {BROKEN}", "condition", 1),
+        Run(f"upgrade after {BROKEN}", "stderr", 1),
         Run(f"upgrade status --json {WORKING}"),
         Run(f"upgrade abandon '--reason={{text}}' {WORKING}", status=4),
         Run(f"upgrade abandon --reason=postponed {WORKING}"),
     ],
     "maintenance": [
         Run(f"maintenance before restart rke-cp03 {WORKING} {SUDO}", "stderr"),
-        Run(f"maintenance next rke-cp03 --no-wait {BROKEN}", "condition", 1),
+        Run(f"maintenance next rke-cp03 --no-wait {BROKEN}", "stderr", 1),
         Run(f"maintenance next rke-cp03 {WORKING}", "stderr"),
         Run(f"maintenance node rke-cp03 {WORKING}", "stderr"),
         Run(f"maintenance status {WORKING}"),

@@ -62,7 +62,7 @@ def test_two_vip_holders_are_reported_before_a_missing_attestation(tmp_path):
     faults = [{"vip-held-by": ["rke-cp01", "rke-cp02"]}]
     run(tmp_path, "-m", "gate_0 and not creates or gate_b", phase="c", faults=faults)
     worst, *_, step = status(tmp_path)
-    assert step.startswith("next: pytest --gate=B.3 ")
+    assert step.startswith("next: rke2-acceptance --gate=B.3 ")
     assert worst.startswith("STOP  B.3")
 
 
@@ -81,7 +81,7 @@ def test_a_manual_restore_is_detected(tmp_path):
     result = run(tmp_path, "--gate=D2.labels", objects=objects)
     assert verdicts(tmp_path)["D2.labels"] == "BLOCKED"
     assert "etcd was restored outside this log" in result.text
-    assert status(tmp_path)[-1].startswith("next: pytest -m gate_b")
+    assert status(tmp_path)[-1].startswith("next: rke2-acceptance -m gate_b")
     assert "authorize" not in result.text
 
 

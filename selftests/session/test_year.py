@@ -37,7 +37,7 @@ def prove_the_outage(site):
         assert "backup verify" in refusal.text
         kinds = {line.kind.value for line in site.log.lines[earlier_lines:]}
         assert not {"authorization", "step"} & kinds
-        assert site.follow(refusal.screen) == "--gate=C.6 --authorize=Ana"
+        assert site.follow(refusal.screen, choice=0) == "--gate=C.6 --authorize=Ana"
         assert site.get_to_green() == []
         assert get_outage_row(site).state == "met"
         assert "the VIP did not move" in get_outage_row(site).criterion.note

@@ -40,10 +40,10 @@ _RELAYING_COMMAND: Final = re.compile(r"\b(?:cilium(?:-dbg|-health)?|helm) ")
 """Matches the programs whose reports repeat the errors and the log lines of pods."""
 _MESSAGE_FIELD: Final = re.compile(
     # The journal prints a message with control characters as a list of bytes.
-    rb'"(?:message|MESSAGE|note|msg|error)"\s*+:\s*+("(?:[^"\\]++|\\.)*+"|\[[\d,\s]++\])'
+    rb'"(?:message|MESSAGE|note|msg|error)"\s*+:\s*+("(?>[^"\\]++|\\.)*+"|\[[\d,\s]++\])'
 )
 _YAML_MESSAGE: Final = re.compile(
-    rb"(?m)^( *+)(- )?((?:message|note):) .*+(?:\n++\1(?(2)  ) .*+)*+"
+    rb"(?m)^( *+)(- )?((?:message|note):) .*+(?>\n++\1(?(2)  ) .*+)*+"
 )
 _NAME_FIELD: Final = re.compile(rb'"(?:name|image)"\s*+:\s*+"([\w.:/@-]{10,300}+)"')
 _CONTAINER_LOG_COMMAND: Final = re.compile(r"\b(?:crictl|docker|podman|nerdctl)\b")

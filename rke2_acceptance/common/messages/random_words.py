@@ -39,7 +39,7 @@ _IDENTIFIER: Final = re.compile(
     # A network interface.
     r"|(?:cali|lxc|veth|enx)[0-9a-f]{7,12}|en(?:(?:np|[Popsfduv])\d{1,5}){2,6}"
     # A field whose short words each have a vowel, such as `dbSizeInUse`.
-    r"|[A-Za-z][a-z]++(?:[AEIOU][a-z]++|[A-Z](?=[a-z]{0,3}[aeiouy])[a-z]++)++"
+    r"|[A-Za-z][a-z]++(?>[AEIOU][a-z]++|[A-Z](?=[a-z]{0,3}[aeiouy])[a-z]++)++"
 )
 
 _BARE_ID: Final = re.compile(r"[0-9a-f]{32}")

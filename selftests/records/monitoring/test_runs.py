@@ -25,7 +25,9 @@ def parse(result):
 
 def run_custom_check(tmp_path, body, *options, **environment):
     """Run a health check that contacts nothing."""
-    source = f"import pytest, signal, time\n@pytest.mark.health\ndef test_it(run, record):\n    {body}\n"
+    source = (
+        f"import pytest, signal, time\n@pytest.mark.health\ndef test_it(run, record):\n    {body}\n"
+    )
     (tmp_path / "test_own.py").write_text(source)
     (tmp_path / "pytest.ini").write_text("[pytest]\nmarkers = health\n")
     common = ["-m", "health", "-k", "test_it", f"--inventory={WETOPI}", f"--reports={tmp_path}/r"]

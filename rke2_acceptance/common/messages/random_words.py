@@ -19,7 +19,7 @@ _MAX_RARE_PAIR_SHARE: Final = 0.25
 
 _WORD: Final = re.compile(rf"(?<![A-Za-z0-9])[A-Za-z0-9]{{{_MIN_LENGTH},}}+")
 _PIECE: Final = r"[a-z0-9]*+[A-Z][A-Za-z0-9]*+"
-_JOINED_WORD: Final = re.compile(rf"(?<![A-Za-z0-9]){_PIECE}(?:[-+/_#$%&*!@^~?]{{1,2}}+{_PIECE})++")
+_JOINED_WORD: Final = re.compile(rf"(?<![A-Za-z0-9]){_PIECE}(?>[-+/_#$%&*!@^~?]{{1,2}}+{_PIECE})++")
 """Matches base64, or a password with punctuation. Names and paths rarely have capital letters."""
 _PART: Final = re.compile(
     r"[kK]8s|IPv[46]|[xX]509|[vV]\d(?:alpha|beta)\d|[A-Z]?[a-z]+|[A-Z]+(?![a-z])|\d+"

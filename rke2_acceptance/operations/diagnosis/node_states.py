@@ -50,7 +50,7 @@ def ask_each(ctx: Context, questions: Mapping[K, Callable[[], Query[T]]]) -> dic
 
 @dataclass(frozen=True, slots=True)
 class NodeStates:
-    """The states of the nodes. A state that cannot be read does not hold."""
+    """The states of the nodes. A state that cannot be read counts as false."""
 
     ctx: Context
 

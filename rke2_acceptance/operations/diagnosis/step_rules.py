@@ -126,10 +126,10 @@ def _find_objection(step: Fix, situation: Situation) -> tuple[Fix, ...]:
         missing = [Precondition.ETCD_CAN_SPARE_NODE]
         otherwise = _WITHOUT_SPARE_QUORUM
     if Precondition.ETCD_HAS_MAJORITY in missing:
-        # Without a majority, no cluster was asked for its Nodes.
+        # Without a majority, the Nodes were not queried.
         missing = [item for item in missing if item is not Precondition.CLUSTER_HAS_NODE]
     elif Precondition.CLUSTER_HAS_NODE in missing and Effect.DELETES in step.effects:
-        # Only the operator knows whether the Node was deleted, or the cluster was founded anew.
+        # Only the operator knows whether the Node was deleted, or the cluster is a new one.
         missing, otherwise = [Precondition.CLUSTER_HAS_NODE], CHECK_THE_CLUSTER
     if missing:
         statements = " and that ".join(_STATEMENTS[required] for required in missing)

@@ -355,7 +355,7 @@ def check_workloads(ctx: RestoreContext) -> Iterator[Finding]:
 
 
 def _is_before_end(ctx: RestoreContext, moment: datetime) -> bool:
-    """Return whether the restore was not complete yet. Containers exit while etcd is away."""
+    """Return whether the restore was not complete yet. Containers exit while etcd is down."""
     logged = ctx.run.read_log().restores.by_id.get(ctx.attempt.id)
     return not (logged and logged.ended_at and logged.ended_at < moment)
 

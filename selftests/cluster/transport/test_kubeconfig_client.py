@@ -279,7 +279,7 @@ def test_an_untrusted_server_is_one_finding_and_gets_no_token(site, monkeypatch,
         ("http", 407, "requires a valid username and password"),
         ("http", 403, "refused to connect to it: HTTP 403"),
         ("https", 503, "refused to connect to it: HTTP 503"),
-        ("socks5", 503, "refused to connect to it: SOCKS5 status 5"),
+        ("socks5", 503, "did not connect to it: Connection refused by destination host"),
     ],
 )
 def test_a_proxy_that_refuses_is_named_without_its_password(site, scheme, status, detail):

@@ -13,17 +13,13 @@ from selftests.cluster.transport.kube_api import assert_no_response, responding_
 SCRIPT = """
 import gc, sys
 import rke2_acceptance.session.connect
-assert not {"invoke", "cryptography.x509"} & set(sys.modules)
+assert not {"kubernetes", "cryptography.x509"} & set(sys.modules)
 assert gc.isenabled()
-
-import paramiko
-config = paramiko.SSHConfig.from_text("Match exec true\\n  User matched")
-assert config.lookup("host")["user"] == "matched"
 """
 
 
 @pytest.mark.thorough
-def test_slow_imports_are_deferred_and_paramiko_can_still_use_invoke():
+def test_slow_imports_are_deferred():
     subprocess.run([sys.executable, "-c", SCRIPT], check=True)
 
 

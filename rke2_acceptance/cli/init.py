@@ -9,7 +9,6 @@ from typing import Final
 
 from rke2_acceptance.cli.arguments import select_options, split_positional
 from rke2_acceptance.cli.help import Help
-from rke2_acceptance.cli.mistakes import suggest_target
 from rke2_acceptance.cli.usage import UsageError
 from rke2_acceptance.common.messages.text import quote_argument
 from rke2_acceptance.common.workstation.installation import COMMAND_NAME
@@ -42,9 +41,6 @@ def main(arguments: list[str]) -> int:
         return 0
     files, options = split_positional(arguments)
     if not any(option.partition("=")[0] == "--ssh" for option in options):
-        hosts = [word for word in files if not word.endswith((".yaml", ".yml"))]
-        if hosts and (question := suggest_target("init", hosts[0])):
-            raise UsageError(f"init needs a server to log in to.{question}")
         raise UsageError(f"init needs a server to log in to: {COMMAND_NAME} init --ssh HOST [FILE]")
     if files[1:]:
         raise UsageError(f"init writes one file, but {quote_argument(files[1])} names a second")

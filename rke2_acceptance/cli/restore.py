@@ -11,7 +11,7 @@ from typing import Final
 from rke2_acceptance.cli.arguments import has_option, select_options, split_positional
 from rke2_acceptance.cli.help import Help
 from rke2_acceptance.cli.usage import UsageError
-from rke2_acceptance.common.messages.text import quote_argument, suggest_names
+from rke2_acceptance.common.messages.text import quote_argument
 from rke2_acceptance.procedures.model.run_kinds import RESTORE_STEPS
 from rke2_acceptance.session.arguments.options import SUDO_OPTIONS
 from rke2_acceptance.session.commands import launcher
@@ -68,8 +68,7 @@ def main(arguments: list[str]) -> int:
         raise UsageError(f"restore needs a step. {steps}")
     step, *rest = words
     if step not in RESTORE_STEPS:
-        suggestion = suggest_names(step, list(RESTORE_STEPS))
-        raise UsageError(f"{quote_argument(step)} is not a step. {suggestion}{steps}")
+        raise UsageError(f"{quote_argument(step)} is not a step. {steps}")
     if step == "before" and len(rest) == 1 and not has_option(options, "--snapshot"):
         options.append(f"--rke2-snapshot={rest.pop()}")
     if rest:

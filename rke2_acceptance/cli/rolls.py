@@ -5,14 +5,12 @@ PYTEST_DONT_REWRITE: the command imports this module before pytest starts.
 
 from __future__ import annotations
 
-import re
 from typing import Final
 
 from rke2_acceptance.cli.arguments import has_option, select_options, split_positional
 from rke2_acceptance.cli.help import Help
-from rke2_acceptance.cli.mistakes import suggest_target
 from rke2_acceptance.cli.usage import UsageError
-from rke2_acceptance.common.messages.text import find_similar, quote_argument
+from rke2_acceptance.common.messages.text import quote_argument
 from rke2_acceptance.common.workstation.installation import COMMAND_NAME
 from rke2_acceptance.procedures.rolls.events import MAINTENANCE_KINDS
 from rke2_acceptance.session.commands import launcher
@@ -78,12 +76,8 @@ def to_pytest_arguments(command: str, arguments: list[str]) -> list[str]:
     action, *names = positional or [""]
     if action not in ACTIONS:
         offered = _list_steps(command)
-        similar = (
-            f"before {action}" if action in MAINTENANCE_KINDS else find_similar(action, offered)
-        )
         raise UsageError(
             (f"{quote_argument(action)} is not a step. " if action else f"{command} needs a step. ")
-            + (f"Did you mean `{COMMAND_NAME} {command} {similar}`?\n" if similar else "")
             + f"The steps are {', '.join(offered)}; see `{COMMAND_NAME} {command} --help`."
         )
     if any(option.startswith("-m") for option in options):
@@ -92,16 +86,9 @@ def to_pytest_arguments(command: str, arguments: list[str]) -> list[str]:
     if (command, action) == ("maintenance", "before") and names and not has_kind:
         options.append(f"--rke2-kind={names.pop(0)}")
     if names and action not in list_actions_of_option("--node"):
-        question = ""
-        if action == "check":
-            is_version = re.match(r"v?1\.\d+\.\d+(?![.\d])", names[0])
-            question = (
-                " Name the version with --to."
-                if is_version
-                else suggest_target("upgrade check", names[0])
-            )
         raise UsageError(
-            f"`{command} {action}` takes only options, not {quote_argument(names[0])}.{question}"
+            f"`{command} {action}` takes only options, not {quote_argument(names[0])}. "
+            f"See `{COMMAND_NAME} {command} {action} --help`."
         )
     nodes = [f"--rke2-node={name}" for name in names]
     return ["-m", f"{command}_{action}", *nodes, *options]

@@ -12,7 +12,6 @@ from typing import TYPE_CHECKING, Any, Final
 from rke2_acceptance.cli.arguments import select_options, split_positional
 from rke2_acceptance.cli.declarations import load_for_run
 from rke2_acceptance.cli.help import Help
-from rke2_acceptance.cli.mistakes import suggest_target
 from rke2_acceptance.cli.selectors import PHASES, PHASES_AND_GATES, find_gate, find_phase
 from rke2_acceptance.cli.usage import UsageError
 from rke2_acceptance.common.messages.text import find_similar, quote_argument
@@ -65,8 +64,8 @@ def ping(arguments: list[str]) -> int:
     """Test the connection to every host, and return the exit status."""
     if positional := split_positional(arguments)[0]:
         raise UsageError(
-            f"ping tests every host and takes only options, not {quote_argument(positional[0])}."
-            + suggest_target("ping", positional[0])
+            f"ping tests every host and takes only options, not {quote_argument(positional[0])}. "
+            f"See `{COMMAND_NAME} ping --help`."
         )
     return launcher.main(["--ping", *arguments])
 

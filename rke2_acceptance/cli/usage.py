@@ -1,4 +1,4 @@
-"""The list of subcommands, the top-level help, and suggestions for mistyped commands.
+"""The list of subcommands, the top-level help, and the error for an unknown command.
 
 PYTEST_DONT_REWRITE: the command imports this module before pytest starts.
 """
@@ -8,8 +8,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from rke2_acceptance.cli.help import Help, format_table, wrap
-from rke2_acceptance.cli.mistakes import suggest_target
-from rke2_acceptance.common.messages.text import find_similar, quote_argument
+from rke2_acceptance.common.messages.text import quote_argument
 from rke2_acceptance.common.workstation.installation import COMMAND_NAME
 from rke2_acceptance.procedures.model.run_kinds import load_function
 
@@ -127,7 +126,6 @@ GLOBAL_OPTIONS: Final = {
     "--version": "print the version",
     "--completion SHELL": "print the tab completion script for bash or zsh",
 }
-_LOG_COMMANDS: Final = ("show", "dod", "verify", "render")
 _EXAMPLES: Final = (
     ("health --lab --lab-inventory=load-balancer", "try it out"),
     ("health --ssh my-server", "check a real cluster"),
@@ -165,30 +163,7 @@ def format_overview() -> str:
 
 
 def format_unknown_command(word: str) -> str:
-    """Return the error for a word that is neither a subcommand nor a path, with a suggestion."""
-    from rke2_acceptance.cli.selectors import find_gate, find_phase
-    from rke2_acceptance.cluster.inventory.health_checks import find_check
-
-    commands = {name: name for name in SUBCOMMANDS} | {"version": "--version", "help": "--help"}
-    commands |= {name: f"log {name}" for name in _LOG_COMMANDS} | {"check": "health"}
-    commands["completion"] = "--completion bash"
-    # The most similar name would be `restore`.
-    commands |= dict.fromkeys(("report", "html"), "log render")
-    if gate := find_gate(word):
-        suggestion = f"run {gate.id}"
-    elif phase := find_phase(word):
-        suggestion = f"run {phase.value.lower()}"
-    elif check := find_check(word):
-        suggestion = f"health {check.name}"
-    else:
-        # `restore` replaces etcd's data, so only a slip of the fingers is taken for it.
-        similar = find_similar(word, commands) or ""
-        is_guess = similar == "restore" and not find_similar(word, [similar], cutoff=0.8)
-        suggestion = "" if is_guess else commands.get(similar, "")
+    """Return the error for a word that is neither a subcommand nor a path."""
     problem = f"{quote_argument(word)} is neither a command nor an existing path."
-    if suggestion:
-        return f"{problem} Did you mean `{COMMAND_NAME} {suggestion}`?"
-    if not word.isalpha() and (question := suggest_target("health", word)):
-        return problem + question
     names = f"The commands are {', '.join(SUBCOMMANDS)}; see `{COMMAND_NAME} --help`."
     return "\n".join([problem, *wrap(names)])

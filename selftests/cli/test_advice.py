@@ -25,7 +25,8 @@ def log_run(reports, cluster, line, status=0):
     [
         ("unrecognized arguments: --shh a", "unknown option --shh. Did you mean --ssh?"),
         ("unrecognized arguments: --inv=a", "unknown option --inv. Did you mean --inventory?"),
-        ("unrecognized arguments: --dry-run", "unknown option --dry-run. Did you mean --plan?"),
+        ("unrecognized arguments: --dry-run", "unknown option --dry-run. See `x --help`."),
+        ("unrecognized arguments: --force", "unknown option --force. See `x --help`."),
         ("unrecognized arguments: --zzz=secret", "unknown option --zzz. See `x --help`."),
         ("argument --rke2-wait: expected one argument", "--wait needs a value. See `x --help`."),
         ("argument --lab: ignored explicit argument 'a'", "--lab takes no value. See `x --help`."),

@@ -6,15 +6,15 @@ import sys
 import pytest
 
 from rke2_acceptance.common.findings.verdicts import Verdict
-from rke2_acceptance.common.workstation.installation import COMMAND
 from selftests.session.suite import environment, suite
 
 
-@pytest.mark.parametrize("word", ["report", "reprot", "html"])
-def test_someone_who_looks_for_the_report_is_not_led_to_a_restore(command, word):
+@pytest.mark.parametrize("word", ["report", "reset", "helth", "server-1.example"])
+def test_an_unknown_command_gets_the_list_of_commands_and_no_guess(command, word):
     status, output, _ = command(word)
     assert status == 4
-    assert "Did you mean `rke2-acceptance log render`?" in output
+    assert "The commands are health," in output
+    assert "Did you mean" not in output
 
 
 def test_the_help_says_how_to_name_a_cluster(command):
@@ -32,8 +32,7 @@ def test_verdicts_and_markers_are_explained(command, word):
 
 
 @pytest.mark.parametrize("line", ["status", "log show"])
-def test_an_unknown_option_leads_to_the_help_that_lists_the_options(command, monkeypatch, line):
-    monkeypatch.setattr(COMMAND, "log", "rke2-acceptance log")
+def test_an_unknown_option_leads_to_the_help_that_lists_the_options(command, line):
     status, output, _ = command(f"{line} --zzz")
     assert status == 2
     assert f"`rke2-acceptance {line} --help`" in output
@@ -48,13 +47,6 @@ def test_a_mistyped_marker_gets_a_suggestion_and_no_advice_to_run_pytest(tmp_pat
     assert result.returncode == 4
     assert "Did you mean gate_c? `rke2-acceptance --markers`" in result.stderr
     assert "pytest --markers" not in result.stderr
-
-
-@pytest.mark.parametrize(("word", "is_suggested"), [("reset", False), ("restor", True)])
-def test_only_a_typing_mistake_leads_to_a_restore(command, word, is_suggested):
-    status, output, _ = command(word)
-    assert status == 4
-    assert ("`rke2-acceptance restore`" in output) == is_suggested
 
 
 @pytest.mark.parametrize(("name", "first"), [("upgrade", "check"), ("maintenance", "before")])

@@ -12,20 +12,10 @@ from rke2_acceptance.common.messages.text import MAX_ARGUMENT_LENGTH, find_simil
 if TYPE_CHECKING:
     from collections.abc import Collection
 
-_OTHER_TOOLS_NAMES: Final = {
-    "--ssh": ("host", "hostname", "server", "address", "kubeconfig", "context"),
-    "--inventory": ("i", "config", "cluster", "file"),
-    "--format": ("o", "output"),
-    "--plan": ("dry-run",),
-    "--wait": ("timeout", "watch", "retry"),
-    "--to": ("target", "to-version", "target-version"),
-    "--skip-check": ("exclude",),
-}
-"""What people who are used to kubectl or Ansible may type for each option."""
 _INVALID_VALUE: Final = re.compile(
     r"(?P<problem>argument \S+: invalid [\w ]+): ['\"](?P<value>.*)['\"](?P<choices> \(choose .*|)"
 )
-_MIN_SIMILARITY: Final = 0.65
+_MIN_SIMILARITY: Final = 0.75
 _MAX_MESSAGE_LENGTH: Final = 200
 
 
@@ -55,14 +45,15 @@ def _list_options(parser: argparse.ArgumentParser) -> list[str]:
     return options
 
 
-def find_similar_option(argument: str, options: Collection[str]) -> str | None:
+def _find_similar_option(argument: str, options: Collection[str]) -> str | None:
     """Return the option that a mistyped or abbreviated argument probably stands for."""
     typed = argument.partition("=")[0].lstrip("-")
     names = {option.lstrip("-"): option for option in options}
-    synonyms = [option for option in options if typed in _OTHER_TOOLS_NAMES.get(option, ())]
     completions = [option for name, option in names.items() if typed and name.startswith(typed)]
+    # In a short name, one slip such as `shh` is already too much for the measure of similarity.
+    with_same_letters = [option for name, option in names.items() if set(name) == set(typed)]
     similar = find_similar(typed, names, _MIN_SIMILARITY)
-    return min(synonyms or completions, key=len, default=names.get(similar or ""))
+    return min(completions or with_same_letters, key=len, default=names.get(similar or ""))
 
 
 def explain_unknown_arguments(arguments: list[str], options: Collection[str], command: str) -> str:
@@ -72,11 +63,10 @@ def explain_unknown_arguments(arguments: list[str], options: Collection[str], co
     if not is_plain_value(argument.partition("=")[0]):
         return f"unexpected argument, which may be a secret. See `{command} --help`."
     if not name.startswith("-"):
-        advice = f"Did you mean --cluster={name}?" if "--cluster" in options else ""
-        return f"unexpected argument `{name}`. {advice or f'See `{command} --help`.'}"
+        return f"unexpected argument `{name}`. See `{command} --help`."
     if name in options:
         return f"{name} cannot be combined with these arguments. See `{command} --help`."
-    similar = find_similar_option(name, options)
+    similar = _find_similar_option(name, options)
     advice = f"Did you mean {similar}?" if similar else f"See `{command} --help`."
     return f"unknown option {name}. {advice}"
 

@@ -18,7 +18,6 @@ from rke2_acceptance.cluster.queries import x509
 from rke2_acceptance.cluster.queries.findings import Finding, Fix, Level
 from rke2_acceptance.components.backup.errors import SnapshotError, UnverifiableError
 from rke2_acceptance.components.backup.saved_token import SERVER_TOKEN_PATH, hash_password
-from rke2_acceptance.components.backup.token_forms import recognize_form
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -84,13 +83,6 @@ def open_bootstrap(keyspace: Keyspace, token: SavedToken) -> Bootstrap:
             return _parse_files(decrypt_bootstrap(keyspace.read(key), password))
     if not all(re.fullmatch("[0-9a-f]{12}", key.removeprefix(_KEY_PREFIX)) for key in keys):
         raise UnverifiableError("the name of the bootstrap data has an unknown format")
-    if form := recognize_form(token.text):
-        name, fix = form
-        raise SnapshotError(
-            "the token does not open the snapshot's bootstrap data",
-            f"its file looks like {name}, but must contain the token and nothing else",
-            fix=fix,
-        )
     raise SnapshotError(
         "the token does not open the snapshot's bootstrap data",
         _explain_wrong_token(token),
@@ -99,10 +91,13 @@ def open_bootstrap(keyspace: Keyspace, token: SavedToken) -> Bootstrap:
 
 
 def _explain_wrong_token(token: SavedToken) -> str:
-    """Return the likely reason why a token does not fit."""
+    """Return the possible reasons why a token does not fit."""
     if token.user == "node":
         return "this is the token of the agents, but a restore needs that of the servers"
-    return "it belongs to another cluster, or it was rotated between the snapshot and its saving"
+    return (
+        "it belongs to another cluster, it was rotated between the snapshot and its saving, or its "
+        "file has more than the bare token"
+    )
 
 
 def decrypt_bootstrap(value: bytes, password: str) -> bytes:

@@ -11,7 +11,6 @@ from rke2_acceptance.components.backup.saved_token import (
     InvalidTokenError,
     read_saved_token,
 )
-from rke2_acceptance.components.backup.token_forms import recognize_form
 from rke2_acceptance.components.nodes.tokens import Tokens
 
 if TYPE_CHECKING:
@@ -43,14 +42,12 @@ def check_saved_token(ctx: Context, snapshots: Sequence[ListedSnapshot]) -> Iter
             needed_hash = snapshots[-1].token_hash
             observed = f"the saved token cannot restore the newest snapshot, {snapshots[-1].name}"
         else:
-            # Older releases record no hash. The next snapshot will need the servers' token.
+            # Older RKE2 records no hash. The next snapshot will need the servers' token.
             _, current = ctx.query(Tokens).current(ctx.cluster.control_planes, "token")
             needed_hash = current.password
             observed = "the saved token is not the servers', so it cannot restore their snapshots"
         if needed_hash.startswith(token.short_hash):
             return
-        if form := recognize_form(token.text):
-            details.append(f"that file looks like {form[0]}, but must contain only the token")
     fix = (
         f"Keep that file for older snapshots, and save a server's {SERVER_TOKEN_PATH} in its "
         "place. If you have just rotated and saved the token, take a new snapshot instead."

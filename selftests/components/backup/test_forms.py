@@ -1,4 +1,4 @@
-"""A snapshot or a token in another form is named as that, and not as a bad one."""
+"""A snapshot or a token in another form is not simply called a bad one."""
 
 import io
 import tarfile
@@ -24,14 +24,13 @@ FORMS = {
     "base64": ENCODED,
     "in quotes": f'"{TOKEN}"',
     "several lines": f"{TOKEN}\nSaved in May.",
-    "another cluster": "q83vEjRWeJCrze8SNFZ4kKvN7xI0VniQq83vEjRWeJA=",
 }
 
 
 @pytest.mark.parametrize("form", FORMS)
-def test_the_form_of_a_token_is_named(form):
+def test_a_wrapped_token_is_refused_and_not_repeated(form):
     (finding,) = builder.verify(SNAPSHOT, FORMS[form]).findings
-    assert form in finding.details[0]
+    assert "more than the bare token" in finding.details[0]
     assert builder.PASSWORD not in finding
 
 

@@ -44,15 +44,15 @@ def test_commands_become_a_marker_and_options(line, expected):
     ("line", "expected"),
     [
         ("upgrade", "needs a step"),
-        ("upgrade befor", "upgrade before`?"),
-        ("maintenance reboot", "maintenance before reboot`?"),
+        ("upgrade befor", "The steps are check, before,"),
+        ("maintenance reboot", "maintenance --help"),
         ("upgrade after a", "takes only options"),
         ("upgrade after -m health", "leave out -m"),
     ],
 )
 def test_a_wrong_step_is_refused(line, expected):
     command, *arguments = line.split()
-    with pytest.raises(UsageError, match=expected.replace("?", r"\?")):
+    with pytest.raises(UsageError, match=expected):
         to_pytest_arguments(command, arguments)
 
 

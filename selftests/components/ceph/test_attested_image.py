@@ -16,12 +16,13 @@ from rke2_acceptance.records.applylog.describe import ATTESTATION_FACT
 from rke2_acceptance.records.applylog.legacy_text import list_observations
 from rke2_acceptance.records.applylog.state.attestation_requests import REQUEST_FACT
 from rke2_acceptance.records.applylog.state.log_state import LogExcerpt, LogState
-from rke2_acceptance.session.order import attesting
+from rke2_acceptance.session.order import attesting, withdrawals
+from rke2_acceptance.session.outcomes import GateAttempt
 from rke2_acceptance.session.records import serialize_findings
 from selftests.components.ceph.ceph import CephApi, cluster_with_rbd_host
 from selftests.components.world import wetopi
 from selftests.drills.killed import lab_and_runners
-from selftests.records.applylog.log_builder import OTHER_IDENTITY, LogBuilder
+from selftests.records.applylog.log_builder import AT, OTHER_IDENTITY, LogBuilder
 
 GATE = get_gate("F2.d")
 VOLUME_GATES = ("F2.bound", "F2.b", "F2.c", "F2.d", "F2.e")
@@ -53,6 +54,19 @@ def build_log(*events):
     for line in builder.decide("C.2").lines:
         log.add_line(line)
     return log
+
+
+def withdraw_statement(log):
+    """Return the facts that the withdrawal of F2.d's attestation records."""
+    attempt = GateAttempt(GATE, None, GATE.id, AT)
+    with pytest.raises(InconclusiveError, match="withdrew"):
+        withdrawals.withdraw(attempt, STATEMENT, attesting.missing_statement_error(GATE), log)
+    return attempt.facts
+
+
+def test_a_withdrawal_keeps_the_measurement_unless_a_restore_has_ended_it():
+    assert REQUEST_FACT in withdraw_statement(build_log(FIRST, STATEMENT))
+    assert REQUEST_FACT not in withdraw_statement(build_log(FIRST, STATEMENT, "restore"))
 
 
 @pytest.mark.parametrize("events", [[FIRST], [FIRST, SECOND], [FIRST, "BLOCKED"], ["FAIL", FIRST]])

@@ -285,6 +285,7 @@ def test_each_source_gets_its_revision_and_position(hosts, sources, revisions, o
     [
         {"status.sync.revision": ""},
         {"status.sync.revision": "main"},
+        {"status.sync.revision": "develop"},  # It starts like a commit id.
         {"spec.source": CHART, "status.sync.revision": ""},
         {"spec.sources": [SOURCE, CHART], "status.sync.revisions": ["b610209"]},
     ],

@@ -25,7 +25,6 @@ class CommandPrefixes:
     """The command prefixes that hints use, which match how the suite was started."""
 
     gates: str = "pytest"
-    log: str = f"{COMMAND_NAME} log"
     lab: str = "python -m lab"
 
     def use_installed_command(self) -> None:

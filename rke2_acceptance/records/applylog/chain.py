@@ -10,7 +10,7 @@ from functools import partial
 from pathlib import Path
 from typing import Any, NamedTuple
 
-from rke2_acceptance.common.workstation.installation import COMMAND
+from rke2_acceptance.common.workstation.installation import COMMAND_NAME
 from rke2_acceptance.records.applylog.errors import LedgerError, RecordError, translate_os_errors
 from rke2_acceptance.records.applylog.private_directory import PrivateDirectory
 from rke2_acceptance.records.applylog.progress import ReadProgress
@@ -106,11 +106,10 @@ def explain_crlf_line_endings(folder: Path) -> str:
 
 
 class GitConflict(NamedTuple):
-    """Where Git has left conflict markers, and whether it was applying a stash."""
+    """Where Git has left conflict markers."""
 
     file: str
     line: int
-    is_from_stash: bool
 
 
 def find_git_conflict(folder: Path) -> GitConflict | None:
@@ -121,14 +120,14 @@ def find_git_conflict(folder: Path) -> GitConflict | None:
                 iter(partial(file.readline, MAX_LINE_BYTES), b""), start=1
             ):
                 if raw.startswith(b"<<<<<<< "):
-                    return GitConflict(name, number, raw.startswith(b"<<<<<<< Updated upstream"))
+                    return GitConflict(name, number)
     return None
 
 
 def format_log_command(subcommand: str, folder: Path) -> str:
     """Return the command that runs a subcommand such as `verify` on the log in this directory."""
     options = shlex.join([f"--reports={folder.parent}", f"--cluster={folder.name}"])
-    return f"{COMMAND.log} {subcommand} {options}"
+    return f"{COMMAND_NAME} log {subcommand} {options}"
 
 
 def build_broken_log_error(folder: Path, reason: str) -> LedgerError:

@@ -29,7 +29,7 @@ from rke2_acceptance.cluster.queries.kube.nodes import Nodes
 from rke2_acceptance.cluster.queries.kube.workloads import HELM_JOB_PREFIX
 from rke2_acceptance.common.findings.catalog import has_policy
 from rke2_acceptance.common.findings.catalog.policy import Policy
-from rke2_acceptance.common.workstation.installation import COMMAND, COMMAND_NAME
+from rke2_acceptance.common.workstation.installation import COMMAND_NAME
 from rke2_acceptance.components.etcd.status import EtcdStatus, list_etcd_versions
 from rke2_acceptance.components.nodes.pins import format_pin_line
 from rke2_acceptance.drills.locks import DrillLocks
@@ -308,7 +308,7 @@ def _format_option(finding: Finding) -> str:
 
 def _check_no_open_undo(roll: RollContext) -> Findings:
     """Return a finding for each open undo or restore in this log, and for any run's latch."""
-    hint = Diagnose(f"{COMMAND.log} status")
+    hint = Diagnose(f"{COMMAND_NAME} log status")
     findings = [
         Finding(f"the undo {undo.gate} is still open", details=[undo.summary], hint=hint)
         for undo in roll.list_open_undos()

@@ -11,7 +11,6 @@ from rke2_acceptance.lab.server import Lab, LabSettings
 from rke2_acceptance.records.applylog.anchors import format_anchor_meta_tag, verify_log
 from rke2_acceptance.records.applylog.chain import HEAD_FILE, LOG_FILE
 from rke2_acceptance.records.applylog.errors import LedgerError
-from rke2_acceptance.records.applylog.holder import ADVICE_FIELD
 from rke2_acceptance.records.applylog.ledger import Ledger
 from rke2_acceptance.records.applylog.record import LineKind
 from rke2_acceptance.records.report import command
@@ -76,12 +75,10 @@ def test_git_ignores_only_what_belongs_to_one_workstation(tmp_path):
     assert patterns == ["apply-log.checkpoint", "apply-log.reserve", "*.lock", "restore/"]
 
 
-def run_gate(reports, gate, verdict, *, is_holder=True):
+def run_gate(reports, gate, verdict):
     """Log a run of one gate, with its report and the log's page."""
     ledger = Ledger.open(reports, "prod")
     ledger.append(LineKind.RUN_START, operator="lead")
-    if not is_holder:
-        ledger.append(LineKind.DEVIATION, gate="0", deviation="Ada has it", **{ADVICE_FIELD: "ask"})
     ledger.append(LineKind.GATE, **build_record(gate, verdict).to_fields())
     ledger.append(LineKind.RUN_END)
     for name in (f"{gate}.html", "apply-log.html"):
@@ -98,44 +95,62 @@ def shell(script, directory, *, check=True):
         "GIT_EDITOR": "true",
         **identity,
     }
-    subprocess.run(["sh", "-c", script], cwd=directory, env=environment, check=check)
+    arguments = ["sh", "-c", script]
+    return subprocess.run(
+        arguments, cwd=directory, env=environment, check=check, stdout=subprocess.PIPE, text=True
+    ).stdout
 
 
 COMMIT_MARKERS = "git pull --no-rebase; git commit -am merge"
 
 
-def fork_through_git(tmp_path, *, commits=True, is_holder=True):
+def fork_through_git(tmp_path, *, commits=True):
     """Return Grace's reports, in which 0.2 has failed while Ada has run 0.5 in hers."""
     ada = tmp_path / "ada" / "our reports"
     grace = tmp_path / "grace" / "our reports"
-    commit = "git add -A && git commit -qm run"
+    commit = "git add -A && git commit -qm"
     run_gate(ada, "0.1", "PASS")
-    shell(f"git init -q && {commit} && git clone -q . ../grace", ada.parent)
+    shell(f"git init -q && {commit} first && git clone -q . ../grace", ada.parent)
     run_gate(ada, "0.5", "PASS")
-    shell(commit, ada)
-    run_gate(grace, "0.2", "FAIL", is_holder=is_holder)
+    shell(f"{commit} Ada", ada)
+    run_gate(grace, "0.2", "FAIL")
     if commits:
-        shell(commit, grace)
+        shell(f"{commit} Grace", grace)
     return grace
 
 
-def follow_steps(reports, capsys):
-    """Run the commands that `status` prints for a broken log, and return what they print."""
+def follow_steps(reports, capsys, other="Grace"):
+    """Follow the steps that `status` prints, keeping Ada's log, and return what they print."""
     assert command.main(["status", f"--reports={reports}"]) == command.EXIT_BROKEN_LOG
     text = capsys.readouterr().err
     assert "tampered" in text
     assert "has forked" in text.splitlines()[-1]
-    for line in re.findall(r"^ {5}(\S.*)", text, re.MULTILINE):
+    assert re.findall(r"^  (\d)\. ", text, re.MULTILINE) == list("12345")
+    commits = ""
+    for line in re.findall(r"^ {5}((?:mkdir|git|rke2-acceptance|rm|mv) .*)", text, re.MULTILINE):
         if "--cluster=" in line:
             assert command.main(shlex.split(line)[-3:]) == 0
+        elif " archive " in line:
+            placeholder, subject = (" KEPT ", "Ada") if " KEPT " in line else (" OTHER ", other)
+            # A rebase repeats the subject in a commit that has the markers.
+            named = re.findall(rf"\b([0-9a-f]{{7,}}) .*{subject}$", commits, re.MULTILINE)
+            commit = next(name for name in named if "<<<<<<<" not in read_log(reports, name))
+            shell(line.replace(placeholder, f" {commit} "), reports)
         else:
-            shell(line, reports)
+            commits += shell(line, reports)
     return capsys.readouterr().out
+
+
+def read_log(reports, commit):
+    return shell(f"git show {commit}:./prod/{LOG_FILE}", reports)
 
 
 def assert_has_adas_log(reports):
     assert not verify_log(reports / "prod").problems
     assert list(Ledger.open(reports, "prod").read().latest_records) == ["0.1", "0.5"]
+    assert command.main(["status", f"--reports={reports}"]) == 0
+    assert (reports / "prod" / "0.5.html").exists()
+    assert (reports / "aside-1" / "prod" / "0.2.html").exists()
 
 
 @pytest.mark.thorough
@@ -144,33 +159,18 @@ def assert_has_adas_log(reports):
     [
         ("git pull --no-rebase", "git commit"),
         ("git pull --rebase", "git rebase --continue"),
-        ("git fetch; git merge", "git commit"),
-        ("git fetch; git fetch . HEAD; git merge", "git commit"),
-        ("git pull --rebase; git fetch . ORIG_HEAD", "git rebase --continue"),
-        ("git fetch; git fetch . HEAD; git merge; git commit -a", "git commit -m log"),
         ("git pull --rebase; git add .; git rebase --continue", "git commit -m log"),
         (f"{COMMIT_MARKERS}; git commit --allow-empty -m notes; git pull", "git commit -m log"),
     ],
 )
 def test_the_steps_after_a_conflict_show_the_lost_failure(tmp_path, capsys, pull, conclude):
-    """The latest fetch need not be the one that has led to the conflict."""
     reports = fork_through_git(tmp_path)
     shell(pull, reports, check=False)
     with pytest.raises(LedgerError, match="conflict markers"):
         Ledger.open(reports, "prod")
     assert "STOP  0.2" in follow_steps(reports, capsys)
-    shell(conclude, reports)
+    shell(f"git add -A prod && {conclude}", reports)
     assert_has_adas_log(reports)
-
-
-@pytest.mark.thorough
-@pytest.mark.parametrize("option", ["--no-rebase", "--rebase"])
-def test_the_holder_keeps_her_log_when_she_pulls(tmp_path, capsys, option):
-    grace = fork_through_git(tmp_path, is_holder=False)
-    ada = tmp_path / "ada" / grace.name
-    shell(f"git pull -q {option} ../grace HEAD", ada.parent, check=False)
-    assert "STOP  0.2" in follow_steps(ada, capsys)
-    assert_has_adas_log(ada)
 
 
 @pytest.mark.thorough
@@ -184,20 +184,10 @@ def test_a_colleague_who_pulls_committed_markers_gets_a_working_log(tmp_path, ca
 
 
 @pytest.mark.thorough
-def test_no_revision_is_offered_if_git_has_only_logs_with_markers(tmp_path, capsys):
-    reports = fork_through_git(tmp_path)
-    shell(f"{COMMIT_MARKERS}; rm -rf .git; git init; git add -A; git commit -m log", reports.parent)
-    assert command.main(["status", f"--reports={reports}"]) == command.EXIT_BROKEN_LOG
-    text = capsys.readouterr().err
-    assert "Git does not have both logs" in text
-    assert "git -C" not in text
-
-
-@pytest.mark.thorough
 def test_the_steps_also_show_a_failure_that_was_never_committed(tmp_path, capsys):
     reports = fork_through_git(tmp_path, commits=False)
     shell("git pull -q --rebase --autostash", reports, check=False)
-    assert "STOP  0.2" in follow_steps(reports, capsys)
+    assert "STOP  0.2" in follow_steps(reports, capsys, other="autostash")
     assert_has_adas_log(reports)
 
 

@@ -8,7 +8,6 @@ import pytest
 
 from rke2_acceptance.common.findings.verdicts import Verdict
 from rke2_acceptance.common.messages.text import format_age
-from rke2_acceptance.common.workstation.installation import COMMAND
 from rke2_acceptance.procedures import gates
 from rke2_acceptance.records.applylog.ledger import Ledger
 from rke2_acceptance.records.applylog.record import LineKind
@@ -127,8 +126,7 @@ def test_advice_keeps_the_scenarios_unless_leaving_them_out_is_the_repair(
 
 
 @pytest.mark.parametrize("command", ["rke2-acceptance status", "rke2-acceptance log status"])
-def test_status_in_a_hint_gets_only_the_options_that_it_accepts(command, monkeypatch):
-    monkeypatch.setattr(COMMAND, "log", "rke2-acceptance log")
+def test_status_in_a_hint_gets_only_the_options_that_it_accepts(command):
     target = ["--lab", "--lab-nodes=5", "--reports=logs", "--scenario=a"]
     assert add_target_options(command, target) == f"{command} --lab --reports=logs"
 

@@ -141,11 +141,6 @@ def test_a_partial_health_run_is_not_reported_as_healthy(tmp_path):
 
 
 @pytest.mark.thorough
-def test_the_checks_of_release_0_4_are_still_a_complete_health_run(tmp_path):
-    assert "\nHEALTH" in run(tmp_path, None, "-m", "health", "--skip-check=H38").text
-
-
-@pytest.mark.thorough
 def test_a_frozen_restore_fits_a_screen(tmp_path):
     args = ("-m", "destructive", "--authorize=ops")
     damaged = "restore/reset-finds-a-damaged-file"

@@ -52,7 +52,7 @@ RESTORED: Final = "the restore has ended"
 SETTLED: Final = "what became of it is known"
 """The step whose state `done` ends a change that has no undo.
 
-Earlier releases look for this text in the log, so only the reports reword it.
+Stored logs have this text, so only the reports reword it.
 """
 
 INSPECTED_AFTERWARDS: Final = "after an unfinished drill"

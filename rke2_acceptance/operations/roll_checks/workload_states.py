@@ -232,7 +232,7 @@ def query_workload_states(roll: RollContext) -> Query[dict[str, WorkloadState]]:
 
 
 def store_in_baseline(roll: RollContext, states: Mapping[str, WorkloadState]) -> None:
-    """Put the records into the baseline, beside the counts that earlier releases read."""
+    """Put the records into the baseline, beside the counts that every stored roll has."""
     records = {key: state.to_record(()) for key, state in states.items()}
     roll.baseline["workloads"] = {
         key: [record.desired, record.available] for key, record in records.items()

@@ -61,8 +61,6 @@ _HEALTH_SELECTION: Final = "health"
 _STATUSES_TO_GO_ON: Final = frozenset(
     {CardStatus.ACCEPTED, CardStatus.GREEN, CardStatus.ALL_PASSED, CardStatus.ADOPTED}
 )
-_OPTIONAL_CHECKS: Final = frozenset({"H38"})
-"""The logs and the tests/ directories of release 0.4 lack these checks, which only warn."""
 
 
 def format_verdict_counts(verdicts: Iterable[str]) -> str:
@@ -348,11 +346,10 @@ def _list_due_drills(
 
 
 def _covers_all_checks(keys: set[str], graph: TaskGraph) -> bool:
-    """Return whether the keys include every required health check that applies to the cluster."""
+    """Return whether the keys include every health check that applies to the cluster."""
     return all(
         check.id in keys or graph.explain_missing_parts(frozenset(check.requires))
         for check in CHECKS
-        if check.id not in _OPTIONAL_CHECKS
     )
 
 

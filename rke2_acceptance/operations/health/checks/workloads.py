@@ -423,7 +423,7 @@ def _describe_unserved_dns_service(ctx: HealthContext, service: Service) -> Find
         ),
         cause=workload_cause(workload),
         symptom_of=list_dead_node_ids(*(endpoint.node_name for endpoint in endpoints)),
-        # Earlier releases used the bundled name for any DNS Service.
+        # Stored waivers may have the bundled name for any DNS Service.
         waivable_as=(
             ("H31", COREDNS),
             *(("H17", str(pod)) for pod in pods if pod.workload == workload),

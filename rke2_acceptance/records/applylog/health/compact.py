@@ -1,7 +1,7 @@
 """The compact record of a scheduled run in which nothing has changed.
 
 Such a run writes no `check` lines. Its `run-end` line has the field `unchanged`, which gives each
-check's verdict and the differences from the check's previous record. Earlier releases ignore it.
+check's verdict and the differences from the check's previous record.
 """
 
 import re

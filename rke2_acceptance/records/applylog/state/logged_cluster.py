@@ -46,7 +46,7 @@ class LoggedCluster:
 
     @property
     def parts(self) -> frozenset[Part]:
-        """Return its parts. Without any in the log, every gate applies, as it used to."""
+        """Return its parts. Without any in the log, every gate applies."""
         if self.part_names is None:
             return ALL_PARTS
         return frozenset(part for part in Part if part.value in self.part_names)

@@ -132,10 +132,7 @@ def test_an_unreadable_rke2_yaml_is_reported_with_the_sudo_error(kube):
     assert_no_response(kube.check(), "sudo: a password is required")
 
 
-@pytest.mark.parametrize("has_memfd", [True, False])
-def test_a_mismatched_key_and_certificate_are_reported(kube, monkeypatch, has_memfd):
-    if not has_memfd:
-        monkeypatch.delattr("os.memfd_create", raising=False)
+def test_a_mismatched_key_and_certificate_are_reported(kube):
     other = kube.authority.issue("system:admin")
     mixed = Pair(kube.admin.certificate, other.key)
     kube.install_kubeconfig(content=kubeconfig(kube.authority.certificate, mixed))
@@ -181,9 +178,8 @@ def test_the_repr_of_the_certificate_hides_its_key(kube):
     assert "PRIVATE KEY" in admin.key
 
 
-def test_without_memfd_the_key_is_loaded_without_a_temporary_file(kube, monkeypatch, tmp_path):
+def test_the_key_is_loaded_without_a_temporary_file(kube, monkeypatch, tmp_path):
     kube.serve(responding_with())
-    monkeypatch.delattr("os.memfd_create", raising=False)
     monkeypatch.setattr("tempfile.tempdir", str(tmp_path / "missing"))
     assert isinstance(kube.check(), HttpResponse)
 

@@ -6,7 +6,6 @@ import os
 import ssl
 import threading
 from contextlib import contextmanager, suppress
-from pathlib import Path
 from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
@@ -45,18 +44,8 @@ def create_tls_context(
 
 @contextmanager
 def _open_in_memory(text: str) -> Iterator[str]:
-    """Yield a path from which OpenSSL can read the text once."""
+    """Yield the path of a pipe, from which OpenSSL can read the text once."""
     data = text.encode("ascii")
-    if hasattr(os, "memfd_create"):
-        handle = os.memfd_create("rke2-admin", os.MFD_CLOEXEC)
-        with os.fdopen(handle, "wb") as file:
-            file.write(data)
-            file.flush()
-            path = f"/proc/self/fd/{handle}"
-            if Path(path).exists():
-                yield path
-                return
-    # Python on macOS and conda's Python have no memfd_create, but a pipe also has a path.
     read_end, write_end = os.pipe()
 
     def write() -> None:

@@ -7,6 +7,7 @@ If the outcome of a request depends on the connection, it is sent over the real 
 
 import asyncio
 
+from rke2_acceptance.cluster.queries.deadline import Stopwatch
 from rke2_acceptance.cluster.queries.kube.lists import METADATA_ONLY
 from rke2_acceptance.cluster.queries.preamble import COMMAND_PREAMBLE, OUTPUT_START_MARKER
 from rke2_acceptance.cluster.queries.requests import (
@@ -16,7 +17,6 @@ from rke2_acceptance.cluster.queries.requests import (
     KubeGet,
 )
 from rke2_acceptance.cluster.transport.adaptation import adapt_request
-from rke2_acceptance.cluster.transport.deadline import Stopwatch
 from rke2_acceptance.cluster.transport.errors import TransportError
 from rke2_acceptance.cluster.transport.kube.api_transport import fetch_all_pages
 from rke2_acceptance.cluster.transport.remote_client import RemoteClient

@@ -14,8 +14,9 @@ from functools import partial
 from operator import not_
 from typing import TYPE_CHECKING, Any, Protocol, TypeVar
 
+from rke2_acceptance.cluster.queries.deadline import Deadline
 from rke2_acceptance.cluster.queries.findings import check_all, format_findings, require_no_findings
-from rke2_acceptance.cluster.queries.polling import Deadline, poll_until, remember_last_poll
+from rke2_acceptance.cluster.queries.polling import poll_until, remember_last_poll
 from rke2_acceptance.cluster.queries.results import require_success
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.drills.clocks import ClockExcludingPauses
@@ -216,7 +217,7 @@ class ReadOnlyContext:
         outer = self._recovery_deadline
         outer_message = self.interrupt_message if outer else INTERRUPT_WITHOUT_UNDO
         clock = ClockExcludingPauses()
-        self._recovery_deadline = Deadline(clock(), timeout, clock)
+        self._recovery_deadline = Deadline(timeout, clock)
         self.interrupt_message = f"stop after {description}, which cannot be interrupted"
         try:
             with clock.ticking():
@@ -367,7 +368,7 @@ class ReadOnlyContext:
             every=interval,
             description=description,
             on_wait=on_wait,
-            clock=recovery.clock if recovery else time.monotonic,
+            clock=recovery.now if recovery else time.monotonic,
         )
 
     def wait_and_report(

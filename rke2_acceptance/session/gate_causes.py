@@ -32,8 +32,8 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
 
     from rke2_acceptance.cluster.inventory.cluster import Node
+    from rke2_acceptance.cluster.queries.deadline import Clock
     from rke2_acceptance.cluster.queries.findings import Finding
-    from rke2_acceptance.cluster.queries.polling import Clock
     from rke2_acceptance.cluster.queries.requests import Client
     from rke2_acceptance.session.outcomes import GateAttempt
     from rke2_acceptance.session.run_state import RunState

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
+from rke2_acceptance.cluster.queries.deadline import Stopwatch
 from rke2_acceptance.cluster.queries.findings import Finding, Fix
 from rke2_acceptance.cluster.queries.requests import WORKSTATION, KubeGet, NoResponse
-from rke2_acceptance.cluster.transport.deadline import Stopwatch
 from rke2_acceptance.cluster.transport.errors import TransportError, do_nothing
 from rke2_acceptance.cluster.transport.kube.direct_transport import DirectKubeTransport
 from rke2_acceptance.cluster.transport.remote_client import RemoteClient

@@ -12,6 +12,7 @@ from itertools import zip_longest
 from typing import TYPE_CHECKING, Final
 
 from rke2_acceptance.cluster.inventory.limits import format_timeout
+from rke2_acceptance.cluster.queries.deadline import Deadline, Stopwatch
 from rke2_acceptance.cluster.queries.finding_codes import FindingCode
 from rke2_acceptance.cluster.queries.free_text import note_free_text
 from rke2_acceptance.cluster.queries.preamble import BUNDLED_COMMAND_SUFFIX, EXIT_STATUS_MARKER
@@ -34,7 +35,6 @@ from rke2_acceptance.cluster.queries.requests import (
 from rke2_acceptance.cluster.queries.secrets import without_traceback
 from rke2_acceptance.cluster.transport import workstation
 from rke2_acceptance.cluster.transport.adaptation import adapt_request
-from rke2_acceptance.cluster.transport.deadline import Deadline, Stopwatch
 from rke2_acceptance.cluster.transport.errors import (
     ChannelRefusedError,
     CommandTimeoutError,

@@ -12,8 +12,8 @@ import queue
 import threading
 from typing import TYPE_CHECKING, Final, TypeVar
 
+from rke2_acceptance.cluster.queries.deadline import WAIT_SLICE_SECONDS, Stopwatch
 from rke2_acceptance.cluster.queries.requests import NoResponse
-from rke2_acceptance.cluster.transport.deadline import WAIT_SLICE_SECONDS, Stopwatch
 from rke2_acceptance.cluster.transport.errors import TransportError, build_error_finding, do_nothing
 
 if TYPE_CHECKING:

@@ -9,8 +9,8 @@ import sys
 from contextlib import suppress
 
 from rke2_acceptance.cluster.inventory.limits import format_timeout
+from rke2_acceptance.cluster.queries.deadline import Stopwatch
 from rke2_acceptance.cluster.queries.requests import CommandResult, HostCommand
-from rke2_acceptance.cluster.transport.deadline import Stopwatch
 from rke2_acceptance.cluster.transport.errors import build_command_error
 
 

@@ -12,6 +12,7 @@ from rke2_acceptance.cluster.inventory.parts import Part
 from rke2_acceptance.cluster.inventory.pools import list_platform_workers
 from rke2_acceptance.cluster.queries.commands import UNIT_KUBECTL
 from rke2_acceptance.cluster.queries.context import NARROWER_CLAIM
+from rke2_acceptance.cluster.queries.deadline import Deadline
 from rke2_acceptance.cluster.queries.findings import (
     Diagnose,
     Finding,
@@ -23,7 +24,6 @@ from rke2_acceptance.cluster.queries.findings import (
 from rke2_acceptance.cluster.queries.identities import identify, identify_pod
 from rke2_acceptance.cluster.queries.kube.workloads import Budgets, Controllers, Workload
 from rke2_acceptance.cluster.queries.milestones import DRAINING
-from rke2_acceptance.cluster.queries.polling import Deadline
 from rke2_acceptance.cluster.queries.results import excerpt
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.components.nodes.readiness import check_nodes_ready
@@ -206,7 +206,7 @@ class WorkerDrain(WorkerDrill):
         """Return the step that starts the drain on the first server, and start its deadline."""
         options = f"--ignore-daemonsets --delete-emptydir-data --timeout={self._limits.drain:g}s"
         argv = f"{UNIT_KUBECTL} drain {self.target.name} {options}"
-        self.deadline = Deadline.after(self._limits.drain)
+        self.deadline = Deadline(self._limits.drain)
         display_text = f"the drain of {self.target.name}"
         self.drain_step = Step(
             DRAINING,

@@ -8,8 +8,8 @@ from functools import partial
 from typing import TYPE_CHECKING, Final
 
 from rke2_acceptance.cluster.inventory.parts import Part
+from rke2_acceptance.cluster.queries.deadline import Deadline
 from rke2_acceptance.cluster.queries.findings import Finding, Hint, Level
-from rke2_acceptance.cluster.queries.polling import Deadline
 from rke2_acceptance.common.findings.verdicts import CheckFailedError, InconclusiveError
 from rke2_acceptance.common.messages.text import format_first_names
 from rke2_acceptance.operations.restore import (
@@ -253,7 +253,7 @@ def _wait_for_decision(
         return is_slow and bool(failures.list_reset_causes(ctx))
 
     # The decision has its own timeouts, so this one ends only a wait for a command that hangs.
-    deadline = Deadline.after(ctx.limits.cluster_reset + ctx.limits.peer_rejoin)
+    deadline = Deadline(ctx.limits.cluster_reset + ctx.limits.peer_rejoin)
     condition = ""
     while isinstance(decision, Wait) and decision.condition != condition and not deadline.expired:
         condition = decision.condition

@@ -6,6 +6,7 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final
 from urllib.parse import quote
 
+from rke2_acceptance.cluster.queries.deadline import Deadline
 from rke2_acceptance.cluster.queries.findings import (
     Diagnose,
     Finding,
@@ -14,7 +15,6 @@ from rke2_acceptance.cluster.queries.findings import (
     PermanentFinding,
 )
 from rke2_acceptance.cluster.queries.kube.pod_model import PodObject
-from rke2_acceptance.cluster.queries.polling import Deadline
 from rke2_acceptance.cluster.queries.requests import HttpResponse, KubeGet
 from rke2_acceptance.common.messages.text import sanitize
 from rke2_acceptance.operations.roll_checks.plans import check_plan_is_valid, format_word
@@ -80,7 +80,7 @@ class JobFollower:
 
     def _is_overdue(self, roll: RollContext) -> bool:
         """Return whether the Job should have started by now."""
-        self._start_deadline = self._start_deadline or Deadline.after(roll.limits.roll_recovery)
+        self._start_deadline = self._start_deadline or Deadline(roll.limits.roll_recovery)
         return self._start_deadline.expired
 
     def _describe_missing_job(self, roll: RollContext, plan: Plan) -> Finding:

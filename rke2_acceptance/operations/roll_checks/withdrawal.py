@@ -12,11 +12,11 @@ from datetime import UTC, datetime
 from typing import TYPE_CHECKING, Final
 from urllib.parse import quote
 
+from rke2_acceptance.cluster.queries.deadline import Deadline
 from rke2_acceptance.cluster.queries.findings import Diagnose, Finding
 from rke2_acceptance.cluster.queries.kube import objects
 from rke2_acceptance.cluster.queries.kube.pod_model import PodObject
 from rke2_acceptance.cluster.queries.kube.workloads import Job
-from rke2_acceptance.cluster.queries.polling import Deadline
 from rke2_acceptance.cluster.queries.prefetch import RefreshingClient
 from rke2_acceptance.cluster.queries.requests import KUBERNETES, HttpResponse, KubeChange
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
@@ -75,7 +75,7 @@ class Withdrawal:
         Raises:
             InconclusiveError: The API did not respond, or a Job or a pod did not go away.
         """
-        deadline = Deadline.after(self.cluster.limits.kubectl)
+        deadline = Deadline(self.cluster.limits.kubectl)
         annotated: set[str] = set()
         while True:
             state = UpgradeJobs(self.cluster, RefreshingClient(self.client)).state()

@@ -7,9 +7,9 @@ import time
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final
 
+from rke2_acceptance.cluster.queries.deadline import Deadline
 from rke2_acceptance.cluster.queries.finding_codes import FindingCode
 from rke2_acceptance.cluster.queries.findings import Finding, Hint, split_into_findings
-from rke2_acceptance.cluster.queries.polling import Deadline
 from rke2_acceptance.cluster.queries.query import run_query
 from rke2_acceptance.common.findings.verdicts import CheckFailedError, InconclusiveError, Verdict
 from rke2_acceptance.common.messages.text import format_first_names
@@ -123,7 +123,7 @@ class BatchReservation:
 
     def _start_deadline(self) -> Deadline:
         """Return until when a reserved node may take to be changed and to pass its gates."""
-        return Deadline.after(self._limits.roll_node + self._limits.roll_recovery)
+        return Deadline(self._limits.roll_node + self._limits.roll_recovery)
 
     def _attempt(self) -> bool | Finding:
         """Return whether the caller may go on, or else why it has to try again later."""
@@ -190,10 +190,10 @@ class BatchReservation:
 
     def _pause(self, display: WaitDisplay, deadline: Deadline) -> None:
         """Sleep until the roll changes, or until evicted pods may have started elsewhere."""
-        retry = Deadline.after(min(self._limits.roll_settle, deadline.remaining))
+        retry = Deadline(min(self._limits.roll_settle, deadline.remaining))
         self.runner.screen.flush_rows()
         while True:
-            display.show(deadline.elapsed, deadline.limit)
+            display.show(deadline.elapsed, deadline.timeout)
             time.sleep(self._limits.roll_poll)
             self.runner.require_running()
             self._read()

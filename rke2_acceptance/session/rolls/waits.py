@@ -21,7 +21,8 @@ if TYPE_CHECKING:
     from collections.abc import Callable
     from types import TracebackType
 
-    from rke2_acceptance.cluster.queries.polling import Clock, Sleep
+    from rke2_acceptance.cluster.queries.deadline import Clock
+    from rke2_acceptance.cluster.queries.polling import Sleep
     from rke2_acceptance.session.run import Run
 
 T = TypeVar("T")

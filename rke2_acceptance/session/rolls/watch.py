@@ -9,8 +9,8 @@ from functools import partial
 from typing import TYPE_CHECKING, Any, Final
 
 from rke2_acceptance.cluster.inventory.parts import Part
+from rke2_acceptance.cluster.queries.deadline import Deadline
 from rke2_acceptance.cluster.queries.findings import Finding, Findings, Hint, format_findings
-from rke2_acceptance.cluster.queries.polling import Deadline
 from rke2_acceptance.cluster.queries.query import run_query
 from rke2_acceptance.common.findings.verdicts import CheckFailedError, InconclusiveError, Verdict
 from rke2_acceptance.common.messages.text import format_first_names, format_times, sanitize
@@ -92,7 +92,7 @@ class Watch:
         # A second store, because reading through the runner's would change what a step decides on.
         self._store = RollStore(run.cluster, self._client)
         self._tracker = ProgressTracker()
-        self._next_poll = Deadline.after(0)
+        self._next_poll = Deadline(0)
         self._is_violation_recorded = False
         self._retried: set[str] = set()
         self._baseline: dict[str, Any] = {}
@@ -228,7 +228,7 @@ class Watch:
 
     def _wait_for(self, condition: Callable[[], object], description: str) -> bool:
         """Poll until the condition holds or the roll moves on, and return False on a timeout."""
-        runner, deadline = self._runner, Deadline.after(self.limits.roll_idle)
+        runner, deadline = self._runner, Deadline(self.limits.roll_idle)
         runner.screen.flush_rows()
         with WaitDisplay(runner.run, description) as display:
             while not deadline.expired:
@@ -239,7 +239,7 @@ class Watch:
                     display.set_observation(_describe_progress(runner.roll))
                 except InconclusiveError as error:
                     display.set_observation(error)
-                display.show(deadline.elapsed, deadline.limit)
+                display.show(deadline.elapsed, deadline.timeout)
                 time.sleep(self.limits.roll_poll)
                 roll = self._peek()
                 self._poll(roll or runner.roll)
@@ -275,7 +275,7 @@ class Watch:
         if (violations := self._list_violations()) and not self._is_violation_recorded:
             with suppress(CheckFailedError, InconclusiveError):
                 self._record_violations(violations)
-        self._next_poll = Deadline.after(self.limits.roll_poll)
+        self._next_poll = Deadline(self.limits.roll_poll)
 
     def _list_violations(self) -> Findings:
         """Return a finding for each rule that this run has seen broken."""

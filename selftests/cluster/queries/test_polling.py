@@ -10,7 +10,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from rke2_acceptance.cluster.queries.polling import Deadline, poll_until
+from rke2_acceptance.cluster.queries.deadline import Deadline
+from rke2_acceptance.cluster.queries.polling import poll_until
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
 
 if TYPE_CHECKING:
@@ -73,7 +74,7 @@ def wait(time, observation, **changes):
 
 class TestDeadline:
     def test_it_counts_down_and_stops_at_zero(self, time):
-        deadline = Deadline.after(5, time.clock)
+        deadline = Deadline(5, time.clock)
         assert (deadline.elapsed, deadline.remaining, deadline.expired) == (0, 5, False)
         time.now += 4
         assert (deadline.elapsed, deadline.remaining, deadline.expired) == (4, 1, False)
@@ -83,10 +84,10 @@ class TestDeadline:
     @pytest.mark.parametrize("limit", [-1, float("nan"), float("inf")])
     def test_an_invalid_limit_is_rejected(self, limit):
         with pytest.raises(ValueError, match="a limit must be finite and not negative"):
-            Deadline.after(limit)
+            poll_until(bool, bool, within=limit, every=1, description="it is ready")
 
     def test_the_default_clock_is_monotonic(self):
-        deadline = Deadline.after(3600)
+        deadline = Deadline(3600)
         assert 3599 < deadline.remaining <= 3600
 
 

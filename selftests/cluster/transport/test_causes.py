@@ -72,7 +72,7 @@ def test_300_queued_nodes_each_get_their_full_timeout(site, monkeypatch):
     clocks = Counter()
     remaining_times = []
     clock = Mock(monotonic=lambda: clocks[threading.current_thread()])
-    monkeypatch.setattr("rke2_acceptance.cluster.transport.deadline.time", clock)
+    monkeypatch.setattr("rke2_acceptance.cluster.queries.deadline.time", clock)
 
     def slowly(_host, deadline):
         remaining_times.append(deadline.remaining)

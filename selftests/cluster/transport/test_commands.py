@@ -178,7 +178,7 @@ def test_waiting_for_the_login_does_not_use_up_the_timeout_of_a_command(site, mo
     def log_in_slowly(deadline):
         connection = get_connection(deadline)
         later = SimpleNamespace(monotonic=lambda: time.monotonic() + deadline.timeout)
-        monkeypatch.setattr("rke2_acceptance.cluster.transport.deadline.time", later)
+        monkeypatch.setattr("rke2_acceptance.cluster.queries.deadline.time", later)
         return connection
 
     monkeypatch.setattr(host, "get_connection", log_in_slowly)

@@ -10,9 +10,9 @@ from pathlib import Path
 
 import pytest
 
+from rke2_acceptance.cluster.queries.deadline import Deadline
 from rke2_acceptance.cluster.queries.preamble import RELAY_COMMAND, RELAY_LOCAL_ADDRESS_STATUS
 from rke2_acceptance.cluster.queries.requests import CommandResult, HostCommand, NoResponse
-from rke2_acceptance.cluster.transport.deadline import Deadline
 from rke2_acceptance.cluster.transport.errors import ChannelRefusedError, TransportError
 from rke2_acceptance.cluster.transport.remote_client import RemoteClient
 from rke2_acceptance.cluster.transport.ssh.bastion import BastionTransport

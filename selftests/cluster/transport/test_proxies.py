@@ -7,7 +7,7 @@ from contextlib import suppress
 
 import pytest
 
-from rke2_acceptance.cluster.transport.deadline import Deadline
+from rke2_acceptance.cluster.queries.deadline import Deadline
 from rke2_acceptance.cluster.transport.kube.direct_stream import ConnectError, DirectForwarder
 from rke2_acceptance.cluster.transport.kube.urls import parse_url
 

@@ -7,8 +7,8 @@ from functools import cache, partial
 
 import pytest
 
+from rke2_acceptance.cluster.queries.deadline import Stopwatch
 from rke2_acceptance.cluster.queries.requests import CommandResult, HostCommand
-from rke2_acceptance.cluster.transport.deadline import Stopwatch
 from selftests.cluster.transport.conftest import BASTION
 from selftests.cluster.transport.kube_api import assert_no_response
 

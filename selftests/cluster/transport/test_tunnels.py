@@ -4,8 +4,8 @@ import threading
 
 import pytest
 
+from rke2_acceptance.cluster.queries.deadline import Deadline
 from rke2_acceptance.cluster.queries.requests import KubeChange
-from rke2_acceptance.cluster.transport.deadline import Deadline
 from rke2_acceptance.cluster.transport.errors import (
     EndpointError,
     IncompleteResponseError,

@@ -11,6 +11,7 @@ from http import HTTPStatus
 from typing import TYPE_CHECKING, Any, Final
 
 from rke2_acceptance.cluster.inventory.parts import Part
+from rke2_acceptance.cluster.queries.deadline import Deadline, Stopwatch
 from rke2_acceptance.cluster.queries.findings import Diagnose, Finding, Fix, Hint
 from rke2_acceptance.cluster.queries.kube.lists import LIST_CHANGED_MESSAGE, PAGE_SIZE, PageCursor
 from rke2_acceptance.cluster.queries.kube.model import ListMetadata
@@ -26,7 +27,6 @@ from rke2_acceptance.cluster.queries.requests import (
 )
 from rke2_acceptance.cluster.queries.results import ParseError
 from rke2_acceptance.cluster.transport import routes
-from rke2_acceptance.cluster.transport.deadline import Deadline, Stopwatch
 from rke2_acceptance.cluster.transport.errors import (
     AuthenticationError,
     ClientCertificateRejectedError,

@@ -5,9 +5,9 @@ from __future__ import annotations
 import threading
 from typing import TYPE_CHECKING
 
+from rke2_acceptance.cluster.queries.deadline import Stopwatch
 from rke2_acceptance.cluster.queries.findings import Finding
 from rke2_acceptance.cluster.queries.requests import NoResponse
-from rke2_acceptance.cluster.transport.deadline import Stopwatch
 from rke2_acceptance.cluster.transport.errors import (
     EndpointError,
     IncompleteResponseError,

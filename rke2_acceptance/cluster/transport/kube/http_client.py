@@ -38,8 +38,8 @@ if TYPE_CHECKING:
     import ssl
     from collections.abc import Iterator
 
+    from rke2_acceptance.cluster.queries.deadline import Deadline
     from rke2_acceptance.cluster.queries.requests import Headers, KubeChange
-    from rke2_acceptance.cluster.transport.deadline import Deadline
     from rke2_acceptance.cluster.transport.kube.tls_connection import Stream
 
 MAX_HEALTH_BODY_BYTES: Final = 1024 * 1024

@@ -25,7 +25,7 @@ if TYPE_CHECKING:
 
     from _typeshed import WriteableBuffer
 
-    from rke2_acceptance.cluster.transport.deadline import Deadline
+    from rke2_acceptance.cluster.queries.deadline import Deadline
     from rke2_acceptance.cluster.transport.ssh.channel import ParentConnection
 
 T = TypeVar("T")

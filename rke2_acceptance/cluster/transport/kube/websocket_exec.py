@@ -21,8 +21,8 @@ from websocket import (
 )
 
 from rke2_acceptance.cluster.inventory.limits import format_timeout
+from rke2_acceptance.cluster.queries.deadline import Deadline, Stopwatch
 from rke2_acceptance.cluster.queries.requests import ExecResult, HttpResponse
-from rke2_acceptance.cluster.transport.deadline import Deadline, Stopwatch
 from rke2_acceptance.cluster.transport.errors import (
     EndpointError,
     ResponseTimeoutError,

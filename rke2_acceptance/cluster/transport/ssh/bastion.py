@@ -9,9 +9,9 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 from typing import TYPE_CHECKING, Final, TypeVar
 
+from rke2_acceptance.cluster.queries.deadline import Deadline
 from rke2_acceptance.cluster.queries.finding_codes import FindingCode
 from rke2_acceptance.cluster.transport import routes
-from rke2_acceptance.cluster.transport.deadline import Deadline
 from rke2_acceptance.cluster.transport.errors import (
     ForwardingRefusedError,
     ResponseTimeoutError,

@@ -17,11 +17,11 @@ from paramiko.common import cMSG_CHANNEL_CLOSE, cMSG_CHANNEL_REQUEST
 from paramiko.message import Message
 
 from rke2_acceptance.cluster.inventory.limits import format_timeout
+from rke2_acceptance.cluster.queries.deadline import WAIT_SLICE_SECONDS, Stopwatch
 from rke2_acceptance.cluster.queries.finding_codes import FindingCode
 from rke2_acceptance.cluster.queries.findings import Diagnose
 from rke2_acceptance.cluster.queries.preamble import COMMAND_PREAMBLE, OUTPUT_START_MARKER
 from rke2_acceptance.cluster.queries.requests import CommandResult
-from rke2_acceptance.cluster.transport.deadline import WAIT_SLICE_SECONDS, Stopwatch
 from rke2_acceptance.cluster.transport.errors import (
     CommandTimeoutError,
     ConnectionLostError,
@@ -35,9 +35,9 @@ from rke2_acceptance.cluster.transport.errors import (
 if TYPE_CHECKING:
     from collections.abc import Callable
 
+    from rke2_acceptance.cluster.queries.deadline import Deadline
     from rke2_acceptance.cluster.queries.findings import Finding
     from rke2_acceptance.cluster.queries.requests import HostCommand
-    from rke2_acceptance.cluster.transport.deadline import Deadline
     from rke2_acceptance.cluster.transport.ssh.peer import Peer
 
 WINDOW_AND_PACKET_BYTES = (2 * 1024 * 1024, 32 * 1024)

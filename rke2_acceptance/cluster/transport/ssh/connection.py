@@ -26,8 +26,8 @@ from paramiko.message import Message
 from paramiko.packet import Packetizer
 
 from rke2_acceptance.cluster.inventory.limits import format_timeout
+from rke2_acceptance.cluster.queries.deadline import Deadline
 from rke2_acceptance.cluster.queries.findings import Diagnose, Fix
-from rke2_acceptance.cluster.transport.deadline import Deadline
 from rke2_acceptance.cluster.transport.errors import (
     ChannelRefusedError,
     ConnectionLostError,

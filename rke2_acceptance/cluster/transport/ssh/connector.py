@@ -21,7 +21,7 @@ from rke2_acceptance.cluster.transport.errors import (
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from rke2_acceptance.cluster.transport.deadline import Deadline
+    from rke2_acceptance.cluster.queries.deadline import Deadline
     from rke2_acceptance.cluster.transport.ssh.connection import SshConnection
     from rke2_acceptance.cluster.transport.ssh.peer import Peer
 

@@ -12,9 +12,9 @@ from typing import TYPE_CHECKING, Final
 import paramiko
 
 from rke2_acceptance.cluster.inventory.limits import format_timeout
+from rke2_acceptance.cluster.queries.deadline import Deadline
 from rke2_acceptance.cluster.queries.finding_codes import FindingCode
 from rke2_acceptance.cluster.queries.findings import Diagnose, Fix, Hint
-from rke2_acceptance.cluster.transport.deadline import Deadline
 from rke2_acceptance.cluster.transport.errors import (
     AuthenticationError,
     ChannelRefusedError,

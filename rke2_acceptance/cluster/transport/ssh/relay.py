@@ -17,6 +17,7 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Final, NoReturn
 
 from rke2_acceptance.cluster.inventory.limits import format_timeout
+from rke2_acceptance.cluster.queries.deadline import Deadline
 from rke2_acceptance.cluster.queries.findings import Fix
 from rke2_acceptance.cluster.queries.preamble import (
     RELAY_COMMAND,
@@ -24,7 +25,6 @@ from rke2_acceptance.cluster.queries.preamble import (
     RELAY_LOCAL_ADDRESS_STATUS,
     RELAY_STARTED_MARKER,
 )
-from rke2_acceptance.cluster.transport.deadline import Deadline
 from rke2_acceptance.cluster.transport.errors import (
     AuthenticationError,
     ChannelRefusedError,

@@ -16,12 +16,12 @@ from dataclasses import replace
 from functools import partial
 from typing import TYPE_CHECKING, Final, NoReturn, Protocol
 
+from rke2_acceptance.cluster.queries.deadline import Deadline
 from rke2_acceptance.cluster.queries.finding_codes import FindingCode
 from rke2_acceptance.cluster.queries.findings import Diagnose, Finding
 from rke2_acceptance.cluster.queries.requests import HostCommand
 from rke2_acceptance.cluster.queries.results import require_executed
 from rke2_acceptance.cluster.transport.adaptation import adapt_command, adapt_request
-from rke2_acceptance.cluster.transport.deadline import Deadline
 from rke2_acceptance.cluster.transport.errors import (
     ConnectFailedError,
     ConnectionLostError,

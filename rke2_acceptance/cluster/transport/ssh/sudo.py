@@ -21,12 +21,12 @@ import threading
 from typing import TYPE_CHECKING, Final, NoReturn
 
 from rke2_acceptance.cluster.inventory.limits import format_timeout
+from rke2_acceptance.cluster.queries.deadline import Deadline, Stopwatch
 from rke2_acceptance.cluster.queries.finding_codes import FindingCode
 from rke2_acceptance.cluster.queries.findings import Diagnose, Finding, Fix
 from rke2_acceptance.cluster.queries.preamble import COMMAND_PREAMBLE, SUDO_CHECK, SUDO_WITH_PROMPT
 from rke2_acceptance.cluster.queries.requests import CommandResult, HostCommand
 from rke2_acceptance.cluster.queries.results import is_sudo_password_required, require_executed
-from rke2_acceptance.cluster.transport.deadline import Deadline, Stopwatch
 from rke2_acceptance.cluster.transport.errors import TransportError, do_nothing, to_printable_line
 from rke2_acceptance.cluster.transport.ssh.channel import CommandExecution
 from rke2_acceptance.common.findings.verdicts import InconclusiveError

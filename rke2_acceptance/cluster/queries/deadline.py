@@ -1,35 +1,43 @@
-"""A deadline that all waits of one command share, and a stopwatch for results."""
+"""A deadline that several waits can share, and a stopwatch for results."""
 
 from __future__ import annotations
 
 import time
 from contextlib import contextmanager
 from datetime import UTC, datetime
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, TypeAlias
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator
+    from collections.abc import Callable, Iterator
+
+Clock: TypeAlias = "Callable[[], float]"
 
 WAIT_SLICE_SECONDS = 0.2
 """The longest single wait. A signal that arrives just before a wait does not end it."""
 
 
 class Deadline:
-    """A point on the monotonic clock, `timeout` seconds from now.
+    """A point on a monotonic clock, `timeout` seconds from now.
 
     Attributes:
         extension: The seconds by which it has been postponed.
     """
 
-    def __init__(self, timeout: float) -> None:
+    def __init__(self, timeout: float, clock: Clock | None = None) -> None:
         self.timeout = timeout
         self.extension = 0.0
-        self._end = time.monotonic() + timeout
+        self._clock = clock
+        self._start = self.now()
+
+    @property
+    def elapsed(self) -> float:
+        """Return the seconds since the deadline was created."""
+        return self.now() - self._start
 
     @property
     def remaining(self) -> float:
         """Return the seconds until the deadline, or 0 if it has passed."""
-        return max(0.0, self._end - time.monotonic())
+        return max(0.0, self.timeout + self.extension - self.elapsed)
 
     @property
     def expired(self) -> bool:
@@ -38,17 +46,20 @@ class Deadline:
 
     def extend(self, seconds: float) -> None:
         """Postpone the deadline, so that time spent in a queue does not count against the host."""
-        self._end += seconds
         self.extension += seconds
 
     @contextmanager
     def paused(self) -> Iterator[None]:
         """Postpone the deadline by the time that the block takes."""
-        started = time.monotonic()
+        started = self.now()
         try:
             yield
         finally:
-            self.extend(time.monotonic() - started)
+            self.extend(self.now() - started)
+
+    def now(self) -> float:
+        """Return the current time on the clock of this deadline."""
+        return self._clock() if self._clock else time.monotonic()
 
 
 class Stopwatch:

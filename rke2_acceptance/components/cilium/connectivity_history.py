@@ -29,6 +29,7 @@ from rke2_acceptance.cluster.queries.results import ParseError, Unknown, excerpt
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.common.messages.incidentals import mask_counters
 from rke2_acceptance.common.messages.text import format_count, format_omitted, sanitize
+from rke2_acceptance.common.messages.times import parse_time
 from rke2_acceptance.components.cilium.agents import AGENT_LOGS
 from rke2_acceptance.components.pods.system_components import (
     CILIUM_AGENT,
@@ -311,8 +312,5 @@ def check_no_new_log_errors(
 def _is_older(line: str, start: datetime) -> bool:
     """Return whether a log line has a timestamp before `start`."""
     match = _TIMESTAMP.search(line)
-    try:
-        time = datetime.fromisoformat(match[1].replace("/", "-") if match else "")
-    except ValueError:
-        return False
-    return time.replace(tzinfo=time.tzinfo or UTC) < start
+    time = parse_time(match[1].replace("/", "-")) if match else None
+    return time is not None and time.replace(tzinfo=time.tzinfo or UTC) < start

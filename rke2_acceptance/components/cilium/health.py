@@ -7,7 +7,6 @@ tunnel. A reply from the node's own address has not.
 from __future__ import annotations
 
 from dataclasses import dataclass, field
-from datetime import datetime
 from typing import TYPE_CHECKING, Final
 
 from rke2_acceptance.cluster.inventory.cluster import Label
@@ -30,6 +29,7 @@ from rke2_acceptance.cluster.queries.results import (
 )
 from rke2_acceptance.cluster.queries.subjects import Kind, Subject
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
+from rke2_acceptance.common.messages.times import parse_time
 from rke2_acceptance.components.cilium.agents import SHOW_CILIUM_CONFIG
 from rke2_acceptance.components.pods.system_components import (
     CILIUM_AGENT,
@@ -39,6 +39,7 @@ from rke2_acceptance.components.pods.system_components import (
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
+    from datetime import datetime
 
     from rke2_acceptance.cluster.inventory.cluster import Cluster
     from rke2_acceptance.cluster.queries.kube.model import Reference
@@ -169,7 +170,9 @@ def _parse_endpoint_probe(row: json_models.JsonObject) -> EndpointProbe:
         elif never_probed or not path.get(protocol):
             pending.append(protocol)
         if probe.last_probed and not never_probed:
-            times.append(_parse_probe_time(probe.last_probed))
+            if (time := parse_time(probe.last_probed)) is None:
+                raise ParseError("lastProbed is not a time")
+            times.append(time)
     probed_at = min(times) if len(times) == len(_PROBE_PROTOCOLS) else None
     return EndpointProbe(
         convert_json(path.get("ip", ""), str), tuple(failed), tuple(pending), probed_at
@@ -192,14 +195,6 @@ def _get_object(parent: json_models.JsonObject, key: str) -> json_models.JsonObj
     """Return a nested JSON object, or an empty one if the field is null or missing."""
     value = parent.get(key)
     return {} if value is None else json_models.require_object(value, key)
-
-
-def _parse_probe_time(text: str) -> datetime:
-    """Parse the `lastProbed` timestamp of a Cilium health probe."""
-    try:
-        return datetime.fromisoformat(text)
-    except ValueError:
-        raise ParseError("lastProbed is not a time") from None
 
 
 class _Ipam(JsonModel, frozen=True):

@@ -18,6 +18,7 @@ from rke2_acceptance.cluster.queries.kube.lists import PAGE_SIZE, read_pages
 from rke2_acceptance.cluster.queries.kube.model import LONG_AGO
 from rke2_acceptance.cluster.queries.requests import KubeGet
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
+from rke2_acceptance.common.messages.times import parse_utc
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Iterable
@@ -119,9 +120,7 @@ def _parse_warning(event: Event) -> list[ReportedCertificate]:
     """Return the certificates that the warning names with a valid date."""
     certificates = []
     for match in _ENTRY.finditer(event.message):
-        try:
-            date = datetime.fromisoformat(match["date"]).astimezone(UTC)
-        except (ValueError, OverflowError):
+        if (date := parse_utc(match["date"])) is None:
             continue
         is_start = match["verb"] == "is not valid before"
         is_ca = _CHECKS_BY_REASON[event.reason] == "H3" or _RKE2_CA_SUBJECT.search(match["subject"])

@@ -43,11 +43,6 @@ def format_timestamp(at: datetime) -> str:
     return at.astimezone(UTC).isoformat(timespec="milliseconds").replace("+00:00", "Z")
 
 
-def parse_timestamp(text: str) -> datetime:
-    """Parse a time that `format_timestamp` wrote."""
-    return datetime.fromisoformat(text)
-
-
 def parse_canonical_object(raw: bytes) -> dict[str, JSON]:
     """Parse a JSON object, or raise `RecordError` unless it is in canonical form.
 

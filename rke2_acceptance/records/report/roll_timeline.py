@@ -13,7 +13,6 @@ from rke2_acceptance.common.messages.text import (
 )
 from rke2_acceptance.procedures.rolls.events import EventType
 from rke2_acceptance.procedures.rolls.state import STATUS_AFTER_EVENT
-from rke2_acceptance.records.applylog.canonical_json import parse_timestamp
 from rke2_acceptance.records.applylog.describe import format_value
 from rke2_acceptance.records.applylog.record import dict_or_empty
 from rke2_acceptance.records.applylog.state.rolls import CONNECTIONS
@@ -234,9 +233,7 @@ class RollTimeline:
             name, scope, until = (
                 format_value(line.fields.get(key)) for key in ("name", "scope", "until")
             )
-            actions.append(
-                (parse_timestamp(line.at), name, f"authorized {scope} until {until}", line.run)
-            )
+            actions.append((line.time, name, f"authorized {scope} until {until}", line.run))
         return sorted(actions, key=lambda action: action[0])
 
     def list_violations(self) -> list[RollEvent]:

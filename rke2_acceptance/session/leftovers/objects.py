@@ -36,7 +36,6 @@ from rke2_acceptance.drills.sandbox.removal import (
 )
 from rke2_acceptance.drills.sandbox.sandbox import Sandbox
 from rke2_acceptance.procedures.gates import build_graph
-from rke2_acceptance.records.applylog.canonical_json import parse_timestamp
 from rke2_acceptance.records.applylog.liveness import may_run_be_alive
 from rke2_acceptance.records.applylog.record import LineKind, LogLine
 
@@ -229,7 +228,7 @@ def _find_tool_namespaces(
     before, within = line.fields.get("before"), line.fields.get("within")
     if not isinstance(before, list):
         return []
-    started, duration = parse_timestamp(line.at), within if isinstance(within, int | float) else 0.0
+    started, duration = line.time, within if isinstance(within, int | float) else 0.0
     candidates = (
         namespace
         for namespace in namespaces

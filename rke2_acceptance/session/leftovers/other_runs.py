@@ -7,6 +7,7 @@ from datetime import UTC, datetime
 from typing import TYPE_CHECKING
 
 from rke2_acceptance.common.findings.verdicts import InconclusiveError, Verdict
+from rke2_acceptance.common.messages.times import parse_utc
 from rke2_acceptance.components.nodes.identity import Identity
 from rke2_acceptance.components.nodes.path_lookup import LookupClient
 from rke2_acceptance.components.nodes.restore_guard import (
@@ -50,9 +51,11 @@ def find_remote_drill(run: RunState) -> RunningDrill | None:
     """
     try:
         owner = DrillLocks(run.cluster, run.client, {}).read_lock_owner()
-        age = datetime.now(UTC) - datetime.fromisoformat(str(owner.get("at")))
     except (InconclusiveError, ValueError, TypeError):
         return None
+    if (locked_at := parse_utc(owner.get("at"))) is None:
+        return None
+    age = datetime.now(UTC) - locked_at
     holder = str(owner.get("run"))
     local = may_be_running(run, holder) or any(
         line.run == holder for line in run.ledger.read().lines

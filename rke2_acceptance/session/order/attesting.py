@@ -15,7 +15,6 @@ from rke2_acceptance.common.findings.attestations import Attestation, Attestatio
 from rke2_acceptance.common.findings.verdicts import InconclusiveError, Verdict
 from rke2_acceptance.common.workstation.installation import COMMAND
 from rke2_acceptance.procedures.gates import Gate, get_gate, is_verdict_reusable
-from rke2_acceptance.records.applylog.canonical_json import parse_timestamp
 from rke2_acceptance.records.applylog.describe import ATTESTATION_FACT
 from rke2_acceptance.records.applylog.state.attestation_requests import get_request, list_requests
 from rke2_acceptance.records.applylog.state.history import list_gate_records
@@ -100,7 +99,7 @@ def require_drills_attestable(
     texts: Mapping[str, str], authorized_ids: Collection[str], log: LogState
 ) -> None:
     """Raise `UsageError` unless each attested drill predates the log and was never measured."""
-    log_start = (parse_timestamp(log.lines[0].at) if log.lines else datetime.now(UTC)).date()
+    log_start = (log.lines[0].time if log.lines else datetime.now(UTC)).date()
     measured = {
         record.gate: record.verdict
         for record in log.historical.records.values()

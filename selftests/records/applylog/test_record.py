@@ -7,10 +7,10 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from rke2_acceptance.common.findings.verdicts import Verdict
+from rke2_acceptance.common.messages.times import parse_utc
 from rke2_acceptance.records.applylog.canonical_json import (
     encode_canonical,
     format_timestamp,
-    parse_timestamp,
 )
 from rke2_acceptance.records.applylog.errors import RecordError
 from rke2_acceptance.records.applylog.record import (
@@ -122,7 +122,7 @@ def test_non_json_value_cannot_be_written(value):
 def test_times_are_utc_whatever_zone_they_come_from():
     elsewhere = AT.astimezone(timezone(timedelta(hours=5, minutes=30)))
     assert format_timestamp(elsewhere) == "2026-11-30T03:04:05.678Z"
-    assert parse_timestamp(format_timestamp(elsewhere)) == AT.replace(microsecond=678000)
+    assert parse_utc(format_timestamp(elsewhere)) == AT.replace(microsecond=678000)
 
 
 @pytest.mark.parametrize("raw", [b"", b"{}\n", b'{"hash":"x","seq":1}\n', b'{"seq":1}', b"\xff"])

@@ -5,13 +5,13 @@ from __future__ import annotations
 from dataclasses import replace
 from datetime import datetime, timedelta
 from math import ceil
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Final
 
 import msgspec
 
 from rke2_acceptance.cluster.queries.findings import Finding, Level
 from rke2_acceptance.common.findings.verdicts import Verdict
-from rke2_acceptance.records.applylog.canonical_json import parse_timestamp
+from rke2_acceptance.common.messages.times import parse_time
 from rke2_acceptance.records.applylog.health.results import (
     RESULTS,
     get_findings,
@@ -200,7 +200,7 @@ class CheckHistory(msgspec.Struct, omit_defaults=True):
                     counters[name] = self.advance_counter(
                         name,
                         reading,
-                        _parse_optional_time(starts.get(name)),
+                        parse_time(starts.get(name)),
                         explained.get(name, 0),
                     )
         complete = any(map(_is_wildcard, counters))
@@ -275,11 +275,3 @@ def update_open_results(earlier: list[GateRecord], latest: GateRecord) -> list[G
     if latest.verdict in {Verdict.FAIL, Verdict.UNKNOWN}:
         still_open.append(latest)
     return still_open
-
-
-def _parse_optional_time(value: Any) -> datetime | None:
-    """Parse a timestamp, or return None if the value is not a valid one."""
-    try:
-        return parse_timestamp(value) if isinstance(value, str) else None
-    except ValueError:
-        return None

@@ -8,7 +8,6 @@ from typing import TYPE_CHECKING, Final
 
 from rke2_acceptance.cluster.queries import milestones
 from rke2_acceptance.procedures.rolls.events import EventType
-from rke2_acceptance.records.applylog.canonical_json import parse_timestamp
 from rke2_acceptance.records.applylog.record import LineKind
 
 if TYPE_CHECKING:
@@ -89,8 +88,7 @@ def was_disrupted(
         if key in periods or _begins_disruption(line, node, servers):
             periods.setdefault(key, []).append(line)
     return any(
-        parse_timestamp(steps[0].at) - _MARGIN <= moment <= parse_timestamp(steps[-1].at) + _MARGIN
-        for steps in periods.values()
+        steps[0].time - _MARGIN <= moment <= steps[-1].time + _MARGIN for steps in periods.values()
     )
 
 

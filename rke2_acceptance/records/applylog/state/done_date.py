@@ -9,7 +9,6 @@ from dataclasses import dataclass
 from datetime import datetime
 
 from rke2_acceptance.procedures import gates
-from rke2_acceptance.records.applylog.canonical_json import parse_timestamp
 from rke2_acceptance.records.applylog.record import GateRecord, LineKind, LogLine, parse_name_set
 
 
@@ -34,7 +33,7 @@ class ProgressTracker:
         self.left_out_ids = frozenset(parse_name_set(line.fields.get("left_out")))
         if scope != self._scope:
             self._scope = scope
-            self.progressed_at = parse_timestamp(line.at)
+            self.progressed_at = line.time
 
     def add_line(self, line: LogLine, record: GateRecord | None) -> None:
         """Add any line, and its gate record if it has one."""
@@ -47,7 +46,7 @@ class ProgressTracker:
         else:
             is_progress = line.kind in {LineKind.STEP, LineKind.LATCH}
         if is_progress:
-            self.progressed_at = parse_timestamp(line.at)
+            self.progressed_at = line.time
 
     def _may_complete(self, record: GateRecord) -> bool:
         """Return whether the record can be the last one that was missing."""

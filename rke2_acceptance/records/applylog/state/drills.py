@@ -25,7 +25,7 @@ from rke2_acceptance.cluster.queries.milestones import INSPECTED_AFTERWARDS, LOC
 from rke2_acceptance.cluster.queries.requests import KUBERNETES
 from rke2_acceptance.common.findings.verdicts import Verdict
 from rke2_acceptance.procedures import gates
-from rke2_acceptance.records.applylog.canonical_json import JSON, encode_canonical, parse_timestamp
+from rke2_acceptance.records.applylog.canonical_json import JSON, encode_canonical
 from rke2_acceptance.records.applylog.chain import LOG_FILE
 from rke2_acceptance.records.applylog.errors import LedgerError, RecordError
 from rke2_acceptance.records.applylog.escaping import to_single_line
@@ -94,7 +94,7 @@ def build_drill_history(record: GateRecord, lines: Iterable[LogLine]) -> DrillHi
                 _get_text_field(line, "file"),
                 _get_text_field(line, "sha256"),
             )
-            history.sampled_until = parse_timestamp(line.at)
+            history.sampled_until = line.time
     return history
 
 
@@ -129,9 +129,7 @@ def _parse_step(line: LogLine) -> LoggedStep:
         title = "the change has ended, and its outcome is known"
     extra = {name: value for name, value in line.fields.items() if name not in _STANDARD_FIELDS}
     output = tuple(map(str, list_or_empty(line.fields.get("output"))))
-    return LoggedStep(
-        parse_timestamp(line.at), title, host, outcome, command, reason, extra, output
-    )
+    return LoggedStep(line.time, title, host, outcome, command, reason, extra, output)
 
 
 def _completes_step(outcome_step: LoggedStep, started_step: LoggedStep) -> bool:
@@ -242,7 +240,7 @@ class UnfinishedDrill:
         where = f" on {host}" if host else ""
         return (
             f"{self.gate} of run {self.run} ({self.operator}) was not finished: last step "
-            f"`{step}`{where}, {state}, at {parse_timestamp(last.at):%Y-%m-%d %H:%M:%S}Z"
+            f"`{step}`{where}, {state}, at {last.time:%Y-%m-%d %H:%M:%S}Z"
         )
 
 
@@ -558,7 +556,7 @@ def _build_undo_record(drill: UnfinishedDrill) -> GateRecord:
         summary = f"FROZEN after its reset was sent: {drill}"
     elif drill.checks:
         check = drill.checks[-1]
-        summary = f"{drill}; not recovered at {parse_timestamp(check.at):%Y-%m-%d %H:%M:%S}Z"
+        summary = f"{drill}; not recovered at {check.time:%Y-%m-%d %H:%M:%S}Z"
         problems = list_or_empty(check.fields.get("problems"))
     return GateRecord(
         gate=to_single_line(drill.gate + UNDO_SUFFIX),
@@ -566,7 +564,7 @@ def _build_undo_record(drill: UnfinishedDrill) -> GateRecord:
         verdict=Verdict.UNKNOWN,
         summary=summary,
         found={"findings": [{"seen": summary, "rows": problems}]} if problems else {},
-        started=parse_timestamp(last.at),
+        started=last.time,
         seconds=0.0,
         title=UNDO_TITLE,
         section=gate.section if gate else None,

@@ -5,12 +5,12 @@ a server renames its member too. The difference is that a replaced server regist
 whereas the server on which a snapshot was restored gets its old Node back.
 """
 
-from contextlib import suppress
 from dataclasses import dataclass
 from datetime import datetime, timedelta
 from typing import Final
 
-from rke2_acceptance.records.applylog.canonical_json import JSON, parse_timestamp
+from rke2_acceptance.common.messages.times import parse_utc
+from rke2_acceptance.records.applylog.canonical_json import JSON
 from rke2_acceptance.records.applylog.record import LogLine, dict_or_empty
 
 # A Node's creation time comes from a server's clock, and a line's time from the workstation's.
@@ -105,21 +105,12 @@ class MemberHistory:
 
 def _parse_members(line: LogLine) -> dict[str, _Member]:
     """Return the members in an identity line, by the names of their servers."""
-    seen_at = parse_timestamp(line.at)
+    seen_at = line.time
     creation_times = dict_or_empty(line.fields.get("nodes_created"))
     return {
-        node: _Member(name, seen_at, _parse_creation_time(creation_times.get(node)))
+        node: _Member(name, seen_at, parse_utc(creation_times.get(node)))
         for node, name in dict_or_empty(line.fields.get("members")).items()
     }
-
-
-def _parse_creation_time(value: JSON) -> datetime | None:
-    """Return the time, or None if it is missing, malformed or has no time zone."""
-    with suppress(ValueError):
-        created_at = datetime.fromisoformat(str(value))
-        if created_at.tzinfo:
-            return created_at
-    return None
 
 
 def _has_decreased(current: JSON, previous: JSON) -> bool:

@@ -10,7 +10,6 @@ from dataclasses import dataclass, field
 from rke2_acceptance.cluster.queries.milestones import RUNNING_TEST
 from rke2_acceptance.common.findings.verdicts import Verdict
 from rke2_acceptance.procedures import gates
-from rke2_acceptance.records.applylog.canonical_json import parse_timestamp
 from rke2_acceptance.records.applylog.escaping import to_single_line
 from rke2_acceptance.records.applylog.record import GateRecord, LineKind, LogLine
 from rke2_acceptance.records.applylog.state.drills import UNDO_SUFFIX, UNDO_TITLE
@@ -46,7 +45,7 @@ class DrillAlarm:
             node=self.host,
             verdict=Verdict.UNKNOWN,
             summary=f"{self.key} {outcome}, so its changes may remain",
-            started=parse_timestamp(self.start.at),
+            started=self.start.time,
             seconds=0.0,
             title=UNDO_TITLE,
             section=gate.section if gate else None,

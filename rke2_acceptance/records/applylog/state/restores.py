@@ -10,14 +10,13 @@ from typing import Annotated, Final, Literal
 import msgspec
 
 from rke2_acceptance.common.findings.verdicts import Verdict
-from rke2_acceptance.records.applylog.canonical_json import parse_timestamp
+from rke2_acceptance.common.messages.times import parse_utc
 from rke2_acceptance.records.applylog.record import (
     GateRecord,
     LineKind,
     LogLine,
     dict_or_empty,
     list_or_empty,
-    parse_utc,
 )
 from rke2_acceptance.records.applylog.restore import (
     ACCEPTED,
@@ -286,7 +285,7 @@ class RestoreHistory:
             self._start_run(line)
         elif self.latest and (outcome := line.fields.get(OUTCOME)):
             state = _STATES_BY_OUTCOME.get(str(outcome), "ended")
-            self.latest.end(state, parse_timestamp(line.at))
+            self.latest.end(state, line.time)
         elif run := self._unfinished.get(line.run):
             run.lines.append(line)
             if line.kind is LineKind.RUN_END:
@@ -304,7 +303,7 @@ class RestoreHistory:
 
     def _assign_lines(self, run: _StepRun) -> None:
         """Add the run's lines to the restore that they name, or else to the open one."""
-        at = parse_timestamp(run.lines[-1].at)
+        at = run.lines[-1].time
         records = list(filter(None, map(parse_gate_record, run.lines)))
         observations = list(filter(None, map(get_progress, records)))
         attempts = [progress.attempt for progress in observations if progress.attempt]
@@ -328,7 +327,7 @@ class RestoreHistory:
         self, attempt: AttemptSummary, run: _StepRun, *, is_over: bool
     ) -> LoggedRestore:
         """Return the attempt's restore. One that opens ends those that were open."""
-        at = parse_timestamp(run.lines[0].at)
+        at = run.lines[0].time
         restore = self.by_id.get(attempt.id)
         if restore is None:
             restore = LoggedRestore(attempt, at, at)
@@ -399,7 +398,7 @@ def _convert_old_facts(record: GateRecord) -> dict[str, object] | None:
 
 def _add_run_line(restore: LoggedRestore, run: _StepRun, line: LogLine) -> None:
     """Add an observation, an authorization or a decision to the restore."""
-    at = parse_timestamp(line.at)
+    at = line.time
     fields = line.fields
     text = ""
     if (record := parse_gate_record(line)) and (progress := get_progress(record)):

@@ -9,9 +9,9 @@ from typing import Final
 from rke2_acceptance.cluster.queries.context import WARNINGS
 from rke2_acceptance.common.findings.verdicts import Verdict
 from rke2_acceptance.common.messages.text import format_first_names
+from rke2_acceptance.common.messages.times import parse_utc
 from rke2_acceptance.procedures.gates import get_rules
 from rke2_acceptance.procedures.model.procedure import TaskGraph
-from rke2_acceptance.records.applylog.canonical_json import parse_timestamp
 from rke2_acceptance.records.applylog.describe import (
     ATTESTATION_FACT,
     Attestation,
@@ -21,7 +21,6 @@ from rke2_acceptance.records.applylog.record import (
     GateRecord,
     LineKind,
     Statement,
-    parse_utc,
 )
 from rke2_acceptance.records.applylog.restore import NORMAL_START_OF
 from rke2_acceptance.records.applylog.state.log_state import LogState
@@ -187,10 +186,10 @@ def _list_recovery_decisions(log: LogState) -> Iterator[Decision]:
         is_decided = "by" in line.fields and not line.fields.get("refused")
         if line.kind is LineKind.LATCH and action and is_decided:
             name, _, reason = str(line.fields["by"]).partition(": ")
-            yield Decision(name, action, [parse_timestamp(line.at)], reason=reason)
+            yield Decision(name, action, [line.time], reason=reason)
         elif NORMAL_START_OF in line.fields:
             name = str(line.fields.get("name"))
-            yield Decision(name, "chose a normal start after a FREEZE", [parse_timestamp(line.at)])
+            yield Decision(name, "chose a normal start after a FREEZE", [line.time])
     if (restore := log.restores.latest) and restore.attempt.authorized_by:
         action = f"authorized restore {restore.attempt.id}"
         yield Decision(restore.attempt.authorized_by, action, [restore.first_seen])

@@ -5,7 +5,6 @@ from __future__ import annotations
 from itertools import islice
 from typing import TYPE_CHECKING
 
-from rke2_acceptance.records.applylog.canonical_json import parse_timestamp
 from rke2_acceptance.records.applylog.chain import read_log_lines
 from rke2_acceptance.records.applylog.errors import LedgerError
 from rke2_acceptance.records.applylog.health.compact import expand_compact_line, strip_compact_line
@@ -81,7 +80,7 @@ def write_restore_report(folder: Path, run_id: str, log: LogState, page: str) ->
     path = write_page(folder, restore_summary.get_report_name(restore), page)
     PrivateDirectory(folder).remove(restore_summary.CHECKS_REPORT)
     # No further step would update the report of a restore that this one has ended.
-    started_at = next(parse_timestamp(line.at) for line in log.lines if line.run == run_id)
+    started_at = next(line.time for line in log.lines if line.run == run_id)
     for earlier in log.restores.by_id.values():
         if earlier is not restore and earlier.ended_at and earlier.ended_at >= started_at:
             _write_ended_restore(folder, run_id, log, earlier)
@@ -95,7 +94,7 @@ def _write_ended_restore(folder: Path, run_id: str, log: LogState, restore: Logg
     )
     cards = [Card(CardStatus.INCOMPLETE, "", headline)]
     last_line = log.lines[-1]
-    at = parse_timestamp(last_line.at)
+    at = last_line.time
     page = render_run_page(run_id, log, [], cards, restore=restore, at=at, head=last_line.head)
     write_page(folder, restore_summary.get_report_name(restore), page)
 

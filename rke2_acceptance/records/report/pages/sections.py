@@ -11,7 +11,6 @@ from typing import TYPE_CHECKING, Any, Final
 
 from rke2_acceptance.common.findings.verdicts import Verdict
 from rke2_acceptance.procedures import gates
-from rke2_acceptance.records.applylog.canonical_json import parse_timestamp
 from rke2_acceptance.records.applylog.describe import Attestation, format_authorization, format_utc
 from rke2_acceptance.records.applylog.findings import get_record_findings
 from rke2_acceptance.records.applylog.record import LineKind
@@ -394,7 +393,7 @@ class RunHistory:
             if entry.kind is LineKind.DEVIATION
         ):
             text, gate = (str(line.fields.get(name) or "") for name in ("deviation", "gate"))
-            deviations.setdefault(text, {})[gate] = format_utc(parse_timestamp(line.at))
+            deviations.setdefault(text, {})[gate] = format_utc(line.time)
         return deviations
 
 

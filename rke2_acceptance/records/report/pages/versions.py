@@ -8,7 +8,6 @@ from typing import Final, NamedTuple
 from rke2_acceptance.common.messages.text import format_first_names
 from rke2_acceptance.procedures import gates
 from rke2_acceptance.procedures.rolls.events import EventType
-from rke2_acceptance.records.applylog.canonical_json import parse_timestamp
 from rke2_acceptance.records.applylog.health.results import VERSIONS
 from rke2_acceptance.records.applylog.record import parse_name_set
 from rke2_acceptance.records.applylog.state.log_state import LogState
@@ -71,7 +70,7 @@ def _list_recorded_versions(log: LogState) -> Iterator[_Observation]:
     for line in log.lines:
         if VERSIONS in line.fields and identity in {None, get_line_identity(line)}:
             versions = parse_name_set(line.fields[VERSIONS])
-            yield _Observation(_RKE2, versions, parse_timestamp(line.at))
+            yield _Observation(_RKE2, versions, line.time)
     checks, _ = split_checks_by_cluster(log)
     for check in checks:
         yield _Observation(_RKE2, parse_name_set(check.facts.get(VERSIONS)), check.started)

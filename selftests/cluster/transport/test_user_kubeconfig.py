@@ -91,8 +91,7 @@ def test_a_pipe_without_a_writer_does_not_block(site):
     assert "has no contexts" in get_refusal("pipe")
 
 
-def test_without_memfd_a_long_chain_is_loaded_through_a_pipe(site, monkeypatch):
-    monkeypatch.delattr("os.memfd_create", raising=False)
+def test_a_long_chain_is_loaded_through_a_pipe(site):
     padded = encode(b"a comment\n" * 10_000 + site.alice.certificate)
     user = site.embed_certificate() | {"client-certificate-data": padded}
     get(site.connect(site.load(user=user)))

@@ -1,4 +1,7 @@
-"""Fuzz tests: a parser returns a value or raises `ParseError`, and a gate gives a verdict."""
+"""Fuzz tests: a parser returns a value or raises `ParseError`, and a gate gives a verdict.
+
+A client can return JSON in another format than the command printed (kubernetes-client/python#1032).
+"""
 
 from __future__ import annotations
 

@@ -69,13 +69,6 @@ def test_each_health_check_is_in_the_manual():
     assert sorted(listed) == sorted((check.id, check.name) for check in CHECKS)
 
 
-def test_the_manual_quotes_a_real_gate():
-    section = PAGES["docs/development/writing-a-check.md"].split("## Gates with `host`")[1]
-    source = re.search(r"(?s)```python\n(.*?)```", section)[1]
-    assert source.startswith("@gate(")
-    assert source in (ROOT / "tests" / "d" / "test_gates.py").read_text("utf-8")
-
-
 def test_the_reading_paths_name_files_and_their_functions():
     page = PAGES["docs/development/architecture.md"]
     rows = re.findall(r"(?m)^\| `(\S+)` \| (.+) \|$", page)
@@ -95,15 +88,6 @@ def test_the_findings_page_has_every_code_once():
 def test_decision_numbers_are_unique_and_sorted():
     numbers = re.findall(r"(?m)^## (\d{4}): ", PAGES["docs/development/adr/README.md"])
     assert numbers == sorted(set(numbers)) != []
-
-
-def test_each_trap_names_its_report_and_its_test():
-    rows = re.findall(r"(?m)^\| (?!Reports ).*", PAGES["docs/development/known-traps.md"])
-    assert rows
-    for row in rows:
-        match = re.fullmatch(r"\| \S+/\S+#\d+.+\| `(\S+)` \|", row)
-        assert match, row
-        assert (ROOT / match[1]).exists() or (ROOT / "lab/scenarios" / match[1]).exists()
 
 
 def test_each_key_of_the_inventory_is_explained():

@@ -1,4 +1,12 @@
-"""pytest-dependency holds back gates and custom checks, within a run and across runs."""
+"""pytest-dependency holds back gates and custom checks, within a run and across runs.
+
+These are known traps of the plugins:
+- Tests that are selected without their prerequisites are all skipped, and pytest exits 0
+  (pytest-dev/pytest#11224, RKrahl/pytest-dependency#54 and #65).
+- If a name is used twice, the last result wins (RKrahl/pytest-dependency#89).
+- With pytest-dependency off, the dependents of a failed test run (its issues #30 and #68).
+- A name in several modules confuses the sorting (pytest-dev/pytest-order#71 and #105).
+"""
 
 import pytest
 

@@ -1,4 +1,8 @@
-"""Tests that B.1 and C.2 pass only on status 200 with `ok`, and fail only on a clear result."""
+"""Tests that B.1 and C.2 pass only on status 200 with `ok`, and fail only on a clear result.
+
+Without anonymous access, health endpoints return 401, and curl still exits 0
+(rancher/rke2#7374, k3s-io/k3s#3576).
+"""
 
 import pytest
 

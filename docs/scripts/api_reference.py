@@ -16,11 +16,10 @@ _PAGE_HEADER = """\
 
 # API reference
 
-Gates, drills and checks import these names from `rke2_acceptance.api`, which stays compatible from
-release to release. **Every other module is internal** and may change.
+Gates, drills and checks import these names from `rke2_acceptance.api`. **Every other module is
+internal** and may change, and so is each member that neither this page nor
+[Writing a check](writing-a-check.md) describes.
 `pytest --lab --fixtures` describes the fixtures.
-
-This page only names members that are obvious, or mainly for the suite. `help()` describes them.
 """
 SECTIONS = {
     "Declaring gates and checks": (
@@ -46,20 +45,24 @@ SECTIONS = {
     ),
 }
 _DESCRIBED_MEMBERS = {
-    "Gate": "id title drill needs_authorization attested creates depends_on requires",
+    "Gate": (
+        "id phase title section stop drill needs_authorization attested creates depends_on "
+        "requires blocks_next_phase about_cluster"
+    ),
     "Context": (
-        "check now wait query record warn isolate for_each_node evaluate require require_eventually"
+        "cluster client limits check now wait query record warn isolate for_each_node evaluate "
+        "require require_eventually"
     ),
     "HealthContext": "leave_out applies measure_growth measure_duration require",
     "Cluster": (
-        "versions bastion nodes images names has admin_host "
+        "name versions bastion network nodes limits images names has admin_host "
         "api_endpoint etcd_nodes api_servers control_planes workers first_control_plane node"
     ),
-    "Node": "name address data_dir ip_addresses",
+    "Node": "name role address vip_priority runs_etcd runs_api_server data_dir ip_addresses",
     "HostCommand": "host command limit secret stdin is_literal",
     "Finding": (
         "observed where expected hint cause code details level urgency diagnose fix symptom_of "
-        "namespace notify suspects copy_with id"
+        "may_be_effect namespace notify suspects subjects identity copy_with id"
     ),
     "Sandbox": (
         "namespace build_server_pod_spec build_idle_pod_spec start create wait_until_ready "
@@ -67,19 +70,16 @@ _DESCRIBED_MEMBERS = {
     ),
     "CommandDrill": "context node fault_command undo_command probe hold timeout",
     "DrillContext": (
-        "run add_note record_fact or_placeholder read_stdout evaluate require "
+        "cluster client run add_note record_fact or_placeholder read_stdout evaluate require "
         "wait_until_passes pause require_throughout change"
     ),
     "Undo": "node command effect after run gate command_timeout retry_interval stops_steps",
     "Step": "title node argv timeout mode script",
     "AllowedGap": "cause at within longest",
     "AvailabilityMonitor": "mark",
-    "CommandResult": "stdout at cut login_noise text stderr_text stderr_lines",
-    "Phase": "marker position",
-    "Observer": "command_on observer_for or_placeholder",
-    "Fix": "__new__ effects requires otherwise",
+    "Fix": "__new__ effects requires otherwise edits premise",
 }
-"""The members that authors of tests need. Other classes have all their members described."""
+"""The public members of these classes. The other classes have no internal members."""
 _SUPPORTING_TYPES_HEADER = """\
 ## Supporting types
 
@@ -152,8 +152,6 @@ def _render_members(cls: type) -> Iterator[str]:
     if bases:
         yield f"It extends [`{bases[0].__name__}`](#{bases[0].__name__.lower()})."
     yield "\n".join(members[name] for name in described)
-    if others := [name for name in members if name not in described and name[0] != "_"]:
-        yield f"Other members: {_format_names(others)}."
 
 
 def list_members(cls: type) -> Iterator[tuple[str, str]]:

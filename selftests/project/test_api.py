@@ -89,10 +89,16 @@ def test_every_field_is_described():
     assert [item for item in items if re.fullmatch(r"- `[a-z_]+: [^`]*`", item)] == []
 
 
-def test_the_reference_names_every_public_member():
-    words = set(re.findall(r"`(\w+)", api_reference.render()))
-    values = [getattr(api, name) for name in api_reference.list_described_names()]
-    # `query` is a class too, but it is used and described as a decorator.
-    classes = [value for value in values if inspect.isclass(value) and value is not api.query]
-    members = {name for cls in classes for name, _ in api_reference.list_members(cls)}
-    assert [name for name in members - words if not name.startswith("_")] == []
+def test_the_reference_describes_the_members_that_the_manual_uses():
+    classes = {"ctx": "Context", "cluster": "Cluster", "node": "Node", "context": "DrillContext"}
+    docs = api_reference.TARGET.parents[1]
+    sources = [path.read_text("utf-8") for path in (docs / "examples").glob("*.py")]
+    pages = [*docs.glob("*.md"), docs / "development" / "writing-a-check.md"]
+    sources += [path.read_text("utf-8") for path in pages]
+    used = set(re.findall(rf"(?<![\w/-])({'|'.join(classes)})\.(\w+)", "\n".join(sources)))
+    assert ("cluster", "api_servers") in used
+    for variable, member in used:
+        name = classes[variable]
+        if hasattr(getattr(api, name), member):
+            section = api_reference.render().partition(f"### `{name}`\n")[2].partition("\n##")[0]
+            assert re.search(rf"(?m)^- `{member}\b", section), f"{name}.{member}"

@@ -13,6 +13,7 @@ import yaml
 
 from rke2_acceptance.cluster.inventory.cluster import Cluster, Node
 from rke2_acceptance.cluster.inventory.parts import LISTED_PARTS, Part
+from rke2_acceptance.common.workstation.yaml_loader import load_yaml
 from rke2_acceptance.lab.components.argocd import gitops
 from rke2_acceptance.lab.components.argocd.state import ARGOCD_VERSION
 from rke2_acceptance.lab.components.ceph import network as ceph_lan
@@ -56,7 +57,7 @@ def write_inventory_files(
     write_private_file(folder / _TOKEN_FILE, f"{world.seed.join_secret}\n")
     write_host_files(world, folder, port)
     # Only these two tables are copied as they are, because they name no host and no file.
-    original = yaml.safe_load(source.source.read_bytes()) if source else {}
+    original = load_yaml(source.source.read_bytes()) if source else {}
     health = original.get("health") or {}
     health["accept"] = [*(health.get("accept") or ()), *world.faults.waivers]
     document = _build_inventory(world, source, port) | _build_part_tables(world)

@@ -3,11 +3,10 @@
 from collections.abc import Iterator
 from pathlib import Path
 
-import yaml
-
 from rke2_acceptance.cluster.inventory.cluster import Cluster
 from rke2_acceptance.cluster.inventory.limits import Limits
 from rke2_acceptance.common.messages.text import sanitize
+from rke2_acceptance.common.workstation.yaml_loader import load_yaml
 
 _MAX_VERSION_LENGTH = 60
 _UPGRADED_VERSIONS = ("rke2", "kubernetes", "etcd")
@@ -21,8 +20,7 @@ def describe_replaced_settings(
     A limit that has its default value is not listed, because the user has not chosen it. Neither
     are the versions that the user has changed by rehearsing an upgrade.
     """
-    loader = getattr(yaml, "CSafeLoader", yaml.SafeLoader)
-    simulated = yaml.load(lab_inventory.read_bytes(), loader)  # noqa: S506 both loaders are safe
+    simulated = load_yaml(lab_inventory.read_bytes())
     versions = []
     for name, stated in source.versions.items():
         used = simulated.get("versions", {}).get(name, "none")

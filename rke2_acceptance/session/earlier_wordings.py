@@ -67,6 +67,10 @@ REWORDINGS: Final[Mapping[str, Sequence[_Revert]]] = {
             r".*? refuse to start(.*)",
             {"observed": r"\1, so its next start would reset etcd to this one member\2"},
         ),
+        Rewording(
+            r"(.+ is not valid YAML at line (\d+), so RKE2 would not start)",
+            {"observed": r"\1; found a tab in line \2: indent with spaces"},
+        ),
     ),
     "0.10.0": (
         _repeat_drift_details,

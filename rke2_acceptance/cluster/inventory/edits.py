@@ -7,7 +7,7 @@ import re
 import shlex
 from typing import TYPE_CHECKING
 
-import yaml
+from rke2_acceptance.common.workstation.yaml_loader import YAML_ERRORS, load_yaml
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -33,11 +33,11 @@ def format_server_addition(path: Path, name: str, address: str) -> str:
     """
     try:
         text = path.read_text("utf-8")
-        nodes = yaml.safe_load(text)["nodes"]
+        nodes = load_yaml(text)["nodes"]
         login = [node for node in nodes if node["role"] == "server"][-1].get("ssh")
         start = f"- [{{]?name: {nodes[-1]['name']}(,|$)"
         (indentation,) = [match[1] for match in re.finditer(f"(?m)^( *){start}", text)]
-    except (OSError, ValueError, LookupError, TypeError, yaml.YAMLError, re.error):
+    except (OSError, re.error, *YAML_ERRORS):
         return ""
     entry = f"name: {name}, role: server, address: {json.dumps(address)}"
     if isinstance(login, str):

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any, Final, TypeVar
 
-import yaml
 from msgspec import structs
 
 from rke2_acceptance.cluster.queries.json_models import convert_json
@@ -15,6 +14,7 @@ from rke2_acceptance.cluster.queries.kube.model import parse_object
 from rke2_acceptance.cluster.queries.query import Observer, Query, query
 from rke2_acceptance.cluster.queries.requests import KubeGet
 from rke2_acceptance.cluster.queries.results import ParseError
+from rke2_acceptance.common.workstation.yaml_loader import YAML_ERRORS, load_yaml
 from rke2_acceptance.components.argocd.cli import get_argocd_namespace
 
 if TYPE_CHECKING:
@@ -86,8 +86,8 @@ def parse_ignored_differences(settings: Mapping[str, str]) -> tuple[IgnoredDiffe
 def _load_mapping(text: object, description: str) -> dict[object, object]:
     """Return the entries that have a value in a YAML mapping, which may be empty."""
     try:
-        value = yaml.safe_load(text) if isinstance(text, str) else text
-    except (yaml.YAMLError, ValueError, RecursionError):
+        value = load_yaml(text) if isinstance(text, str) else text
+    except YAML_ERRORS:
         raise ParseError(f"{description} is not valid YAML") from None
     if not isinstance(value, dict | None):
         raise ParseError(f"{description} is not a mapping")

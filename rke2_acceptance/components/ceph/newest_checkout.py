@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import re
 import shlex
+from contextlib import suppress
 from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, Final, Generic, TypeVar
 
@@ -26,6 +27,7 @@ from rke2_acceptance.cluster.queries.results import (
     value_or_unknown,
 )
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
+from rke2_acceptance.common.workstation.small_file import decode_text
 from rke2_acceptance.components.preconditions.checkouts import (
     REVIEWED_REF,
     CheckoutLocation,
@@ -115,7 +117,12 @@ def query_newest_checkout(
 
 
 def read_committed_file(
-    observer: Observer, location: CheckoutLocation, path: str, revision: str = "HEAD"
+    observer: Observer,
+    location: CheckoutLocation,
+    path: str,
+    revision: str = "HEAD",
+    *,
+    allow_utf16: bool = False,
 ) -> Query[str | None]:
     """Return the text of a file at a revision, or None if the revision does not contain it."""
     request = location.build_git_command(observer, f"show {revision}:{shlex.quote(path)}")
@@ -123,7 +130,11 @@ def read_committed_file(
     output = require_executed((yield replace(request, secret=True, is_batched=True)))
     if output.rc != 0 and _PATH_NOT_IN_COMMIT.search(output.stderr_text):
         return None
-    return require_success(output).text
+    require_success(output)
+    if allow_utf16 and not output.cut:
+        with suppress(UnicodeDecodeError):
+            return decode_text(output.stdout)
+    return output.text
 
 
 def _read_checkout(

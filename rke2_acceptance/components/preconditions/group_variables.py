@@ -9,7 +9,6 @@ from typing import TYPE_CHECKING, TypeAlias
 
 import yaml
 
-from rke2_acceptance.cluster.inventory.document import YAML_ERRORS
 from rke2_acceptance.cluster.queries.findings import Finding, Findings, Fix, combine_findings
 from rke2_acceptance.cluster.queries.host.files import quote_path
 from rke2_acceptance.cluster.queries.host.partial_results import list_unknown_reasons
@@ -23,6 +22,7 @@ from rke2_acceptance.cluster.queries.results import (
     require_success,
 )
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
+from rke2_acceptance.common.workstation.yaml_loader import YAML_ERRORS, compose_yaml
 from rke2_acceptance.components.nodes.settings import require_setting
 from rke2_acceptance.components.preconditions.finding_helpers import build_missing_setting_finding
 
@@ -80,7 +80,7 @@ def parse_group_variables(text: str) -> dict[str, VariableValue | None]:
     No objects are constructed and tags are ignored, so a vault-encrypted value is just a string.
     """
     try:
-        root = yaml.compose(text, Loader=yaml.SafeLoader)
+        root = compose_yaml(text)
     except YAML_ERRORS:
         raise ParseError("not YAML") from None
     if not isinstance(root, yaml.MappingNode):

@@ -10,6 +10,7 @@ from itertools import compress
 
 import yaml
 
+from rke2_acceptance.common.workstation.yaml_loader import FastSafeLoader, load_yaml
 from rke2_acceptance.lab.api import server as apiserver
 from rke2_acceptance.lab.api import writes
 from rke2_acceptance.lab.api.objects import (
@@ -79,7 +80,7 @@ async def _read_manifests(call: Invocation, path: str) -> list[KubeObject]:
             if path == "-"
             else call.files.read(call.make_absolute(path), call.user)
         )
-        if documents := [document for document in yaml.safe_load_all(text) if document]:
+        if documents := [document for document in yaml.load_all(text, FastSafeLoader) if document]:
             return documents
     except FileError:
         raise KubectlError(f'error: the path "{path}" does not exist') from None
@@ -124,7 +125,7 @@ def _submit_object(
 
 def kubectl_patch(session: KubectlSession, kind: str, names: list[str]) -> int:
     """Emulate `kubectl patch KIND NAME -p PATCH` for a merge patch; return the exit status."""
-    patch = yaml.safe_load(session.options.values["-p"])
+    patch = load_yaml(session.options.values["-p"])
     if not isinstance(patch, dict):
         raise UsageError("error: the lab applies merge patches only")
     objects = find_specified_objects(session, kind, names)

@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Any
 
 import yaml
 
+from rke2_acceptance.common.workstation.yaml_loader import load_yaml
 from rke2_acceptance.lab.model.filesystem import FileError
 from rke2_acceptance.lab.model.versions import Rke2Installation
 
@@ -228,7 +229,7 @@ class Host:
         settings: dict[str, list[Any]] = {}
         for path in (_CONFIG_PATH, *drop_ins):
             with suppress(FileError, yaml.YAMLError, AttributeError):
-                for key, value in yaml.safe_load(self.files.read(path)).items():
+                for key, value in load_yaml(self.files.read(path)).items():
                     name = key.removesuffix("+")
                     earlier = settings.get(name, []) if key.endswith("+") else []
                     settings[name] = earlier + (value if isinstance(value, list) else [value])

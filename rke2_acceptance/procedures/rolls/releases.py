@@ -8,8 +8,7 @@ from functools import cache
 from pathlib import Path
 from typing import Any, Final, NamedTuple, Self
 
-import yaml
-
+from rke2_acceptance.common.workstation.yaml_loader import load_yaml
 from rke2_acceptance.procedures.rolls.version import Rke2Version
 
 RELEASES_FILE: Final = Path(__file__).with_name("releases.yaml")
@@ -223,7 +222,7 @@ class Releases:
 @cache
 def load_releases(path: Path = RELEASES_FILE) -> Releases:
     """Return what is known about the releases."""
-    document = yaml.safe_load(path.read_text(encoding="utf-8"))
+    document = load_yaml(path.read_bytes())
     return Releases(
         tuple(ReleaseRange(**_parse_row(row)) for row in document["releases"]),
         tuple(EtcdUpgrade(**_parse_row(row)) for row in document["etcd_upgrades"]),

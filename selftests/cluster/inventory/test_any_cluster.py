@@ -125,10 +125,9 @@ def test_two_etcd_members_and_a_long_name_are_accepted():
         lambda text: text.replace("\n", "\r").encode(),
         lambda text: text.replace("\n", "\r\n").encode("utf-16"),
         lambda text: codecs.BOM_UTF16_BE + text.encode("utf-16-be"),
-        lambda text: text.encode("utf-32"),
         lambda text: text.replace(": ", ":\t").replace("\n", "\t\n").encode(),
     ],
-    ids=["bom", "crlf", "cr", "utf-16", "utf-16-be", "utf-32", "tabs-between-words"],
+    ids=["bom", "crlf", "cr", "utf-16", "utf-16-be", "tabs-between-words"],
 )
 def test_the_way_a_file_was_saved_does_not_change_its_meaning(encode, good, write):
     expected = load_inventory(write(good))

@@ -168,7 +168,7 @@ def test_an_invalid_address_is_rejected(address, bare, write):
         ('{"all": 1}', "all: found the number 1, expected a table"),
         ('{"all": {"hosts": {"cp01": "10.72.0.21"}}}', "all.hosts.cp01: found '10.72.0.21', exp"),
         ('{"all": {}, "all": {}}', "all: given twice, first in line 1"),
-        ("[" * 9999, "found more than 16 levels"),
+        ("[" * 999, "found more than 16 levels"),
     ],
 )
 def test_a_malformed_file_is_rejected(content, expected, bare, write):

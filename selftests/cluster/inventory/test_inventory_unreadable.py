@@ -7,6 +7,7 @@ import pytest
 
 from selftests.cluster.inventory.conftest import get_load_error
 
+NOT_TEXT = "found a control character or another encoding, expected text saved as UTF-8"
 CONTENTS = {
     b"": " is empty, expected an inventory",
     b" \n\n": " is empty, expected an inventory",
@@ -14,22 +15,27 @@ CONTENTS = {
     b"null\n": "1: found nothing, expected a table (`key: value` lines)",
     b"- a\n": "1: found a list, expected a table (`key: value` lines)",
     b"hello\n": "1: found 'hello', expected a table (`key: value` lines)",
-    b"name: a\nx: gr\xfc\n": "2: found the byte 0xfc, expected UTF-8 text; save it as UTF-8",
-    b"name: a\n\xe2\x82": "2: found the byte 0xe2, expected UTF-8 text; save it as UTF-8",
-    "name: a\n".encode("utf-16-le"): (
-        "1: looks like UTF-16 without a byte order mark, expected UTF-8; save it as UTF-8"
+    b"name: a\nx: gr\xfc\n": f"2: {NOT_TEXT}",
+    b"name: a\n\xe2\x82": f"2: {NOT_TEXT}",
+    "name: a\n".encode("utf-16-le"): f"1: {NOT_TEXT}",
+    "name: a\n".encode("utf-32"): f"1: {NOT_TEXT}",
+    "name: \u010a\n# \x1b\n".encode("utf-16"): f"2: {NOT_TEXT}",
+    b"name: a\n# \x1b[31m\n": f"2: {NOT_TEXT}",
+    b"bastion:\n\tname: a\n": (
+        "2: is not valid YAML: while scanning for the next token: "
+        "found character that cannot start any token, such as a tab or a backtick"
     ),
-    b"bastion:\n\tname: a\n": "2: found a tab, expected spaces (YAML does not indent with tabs)",
-    b"name: a\n# \x1b[31m\n": "2: found the character U+001B, expected printable text",
-    b"name: a\n---\nname: b\n": "2: found a second document (`---`), expected one document",
+    b"name: a\n---\nname: b\n": (
+        "2: is not valid YAML: expected a single document in the stream: but found another document"
+    ),
     b"#" * (1024 * 1024 + 1): " is larger than 1 MiB, expected a YAML file of a few pages",
     b"a: &a [x, x]\nb: &b [*a, *a]\nc: [*b, *b]\n": (
         "1: found an anchor or alias (`&` or `*`), expected the value written out; "
         "put a pattern that starts with `*` in quotes"
     ),
-    b"[" * 100_000: "1: found more than 16 levels, expected the inventory's tables",
+    b"- " * 100_000: "1: found more than 16 levels of nesting",
     b"%YAML " + b"9" * 5000 + b".1\n--- {}\n": (
-        "1: is not valid YAML: a number in an escape or directive is too large"
+        "1: is not valid YAML: while scanning a %YAML directive: found extremely long version number"
     ),
 }
 

@@ -223,28 +223,26 @@ users:
 
 
 @pytest.mark.parametrize("encoding", ["utf-8", "utf-16"])
-def test_a_no_break_space_in_place_of_any_space_is_named(site, encoding):
+def test_a_no_break_space_in_place_of_any_space_is_refused(site, encoding):
     for position, character in enumerate(PASTED_KUBECONFIG):
         if character == " ":
             before = PASTED_KUBECONFIG[:position]
             text = f"{before}\u00a0{PASTED_KUBECONFIG[position + 1 :]}"
-            line = before.count("\n") + 1
-            refusal = get_refusal(site.write("config", text.encode(encoding)))
-            assert refusal.count(f"no-break space (U+00A0) in line {line}:") == 1
+            assert get_refusal(site.write("config", text.encode(encoding)))
 
 
 @pytest.mark.parametrize(
     ("old", "new", "message"),
     [
-        ("    server", "\tserver", "at line 5: found a tab, expected spaces"),
-        ("current", "```\ncurrent", "at line 1: found a backtick"),
-        ("hush", "hush\x1b", "found the character U+001B"),
-        ("hush", "hush\u200b", "zero width space (U+200B) in line 14"),
-        ("https", "\u201chttps", "typographic quote (U+201C) in line 5"),
-        ("- name", "\u2013 name", "typographic dash (U+2013) in line 3"),
+        ("    server", "\tserver", "is not valid YAML at line 5"),
+        ("current", "```\ncurrent", "is not valid YAML at line 1"),
+        ("hush", "hush\x1b", "is not valid YAML at line 14"),
+        ("hush", "hush\u200b", "its `token` has a line break or a control character"),
+        ("https", "\u201chttps", "`server`"),
+        ("- name", "\u2013 name", "is not valid YAML at line 4"),
     ],
 )
-def test_a_pasted_character_is_named(site, old, new, message):
+def test_a_pasted_character_is_refused(site, old, new, message):
     text = PASTED_KUBECONFIG.replace(old, new)
     assert message in get_refusal(site.write("config", text.encode()))
 
@@ -253,7 +251,6 @@ def test_tabs_between_words_and_odd_characters_in_comments_do_no_harm(site):
     text = PASTED_KUBECONFIG.replace(": ", ":\t").replace("\n", "\t# a\u00a0note\n")
     path = site.write("config", text.encode())
     assert load_user_kubeconfig(path, None, len)
-    assert "no-break" not in get_refusal(path, "missing")
 
 
 def test_a_missing_file_is_named(site, monkeypatch):

@@ -7,6 +7,8 @@ from types import SimpleNamespace
 import pytest
 
 from rke2_acceptance.cli import catalog
+from rke2_acceptance.components.nodes.private_files import PrivateFile
+from rke2_acceptance.components.nodes.yaml_file import InvalidFileError, parse_yaml_file
 from rke2_acceptance.drills.plan import PlannedRequests, PlanningClient
 from rke2_acceptance.drills.sandbox.dry_run import DryRunSandbox
 from rke2_acceptance.operations.preflight.check import plan_preflight
@@ -62,25 +64,34 @@ def test_wrong_options_are_refused(values, message):
         build_new_cluster(configure(**values))
 
 
-@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16", "utf-32"])
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16"])
 @pytest.mark.parametrize("line_end", ["\n", "\r\n"])
 def test_a_file_reads_the_same_however_an_editor_has_saved_it(tmp_path, encoding, line_end):
     path = tmp_path / "config.yaml"
     path.write_bytes(SETTINGS.replace("\n", line_end).encode(encoding))
     name, file = read_node_config(f"admin@one={path}", ["one"])
-    assert (name, file.read_text()) == ("one", SETTINGS)
+    assert (name, parse_yaml_file(file).entries) == (
+        "one",
+        parse_yaml_file(PrivateFile("", SETTINGS.encode())).entries,
+    )
+
+
+@pytest.mark.parametrize("encoding", ["utf-16-le", "utf-32", "latin-1"])
+def test_an_encoding_that_rke2_refuses_is_invalid(tmp_path, encoding):
+    path = tmp_path / "config.yaml"
+    path.write_bytes(SETTINGS.encode(encoding))
+    with pytest.raises(InvalidFileError):
+        parse_yaml_file(read_node_config(f"one={path}", ["one"])[1])
 
 
 @pytest.mark.parametrize(
     ("content", "message"),
     [
         (None, "cannot be read"),
-        (SETTINGS.encode("utf-16-le"), "save it as UTF-8"),
-        (SETTINGS.encode("latin-1"), "save it as UTF-8"),
         (b"#" * 300_000, "is larger than 256 KiB"),
         (b"#" * 2_000_000, "is larger than 1 MiB"),
     ],
-    ids=["missing", "no byte order mark", "latin-1", "large", "huge"],
+    ids=["missing", "large", "huge"],
 )
 def test_a_file_that_cannot_be_used_is_refused(tmp_path, content, message):
     path = tmp_path / "config.yaml"

@@ -175,15 +175,6 @@ def test_a_failed_download_keeps_the_earlier_copy_and_leaves_no_part(workstation
     assert saved.stat().st_mode & 0o777 == 0o600
 
 
-@pytest.mark.parametrize("encoding", ["utf-16-le", "utf-16-be"])
-def test_a_utf16_token_arrives_as_utf8(workstation, encoding):
-    token = workstation.home / "token"
-    token.write_text("\ufeffgeheim-\xe4\r\n", encoding)
-    workstation.attempt.token_file = str(token)
-    assert workstation.run(build_action("set-token")).returncode == 0
-    assert workstation.read_lines(f"{ONE}.input") == ["geheim-\xe4"]
-
-
 @pytest.mark.external
 def test_an_archive_is_unpacked_on_the_way(workstation):
     workstation.attempt.snapshot_file = str(workstation.home / "snapshot [1].zip")
@@ -292,13 +283,11 @@ def test_a_line_is_printed_unchanged_and_keeps_its_meaning(workstation):
 
 
 def test_before_learns_of_each_missing_program(workstation, monkeypatch):
-    token = workstation.home / "token"
-    token.write_text("token", "utf-16")
-    attempt = Attempt(is_archive=True, token_file=str(token))
+    attempt = Attempt(is_archive=True)
     monkeypatch.setenv("PATH", "/missing")
     assert not list(workstation.formatter.check_can_run(attempt))
     check = replace(workstation.formatter, runs_on_workstation=True).check_can_run
-    assert [finding.split()[0] for finding in check(attempt)] == ["bash", "ssh", "unzip", "iconv"]
+    assert [finding.split()[0] for finding in check(attempt)] == ["bash", "ssh", "unzip"]
     assert [finding.split()[0] for finding in check(Attempt())] == ["bash", "ssh"]
 
 

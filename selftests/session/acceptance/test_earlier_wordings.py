@@ -63,6 +63,10 @@ def test_an_accepted_first_hop_stays_accepted(expected, has_digests):
         ),
         (Finding(INVALID_YAML), Finding(f"{INVALID_YAML}; found a tab in line 3")),
         (
+            Finding(f"{INVALID_YAML}; found a tab in line 3: indent with spaces"),
+            Finding(INVALID_YAML),
+        ),
+        (
             Finding("agent-1 was never told to reboot"),
             Finding("agent-1 was never told to reboot", details=["sudo: refused"]),
         ),

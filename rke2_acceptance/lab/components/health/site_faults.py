@@ -6,9 +6,7 @@ from dataclasses import replace
 from string import Template
 from typing import Any
 
-import yaml
-
-from rke2_acceptance.cluster.inventory.document import YAML_ERRORS
+from rke2_acceptance.common.workstation.yaml_loader import YAML_ERRORS, load_yaml
 from rke2_acceptance.lab.api.objects import apply_merge_patch, get_object_key
 from rke2_acceptance.lab.components.argocd import gitops
 from rke2_acceptance.lab.components.ceph import tofu
@@ -30,7 +28,7 @@ _GUEST_AGENT_ATTRIBUTES = {
 def _parse_yaml(text: str, expected_type: type, requirement: str) -> Any:
     """Parse a fault's parameter, or raise `FaultError` unless it has the expected type."""
     try:
-        document = yaml.safe_load(text)
+        document = load_yaml(text)
     except YAML_ERRORS:
         raise FaultError(f"{requirement}, but is not YAML") from None
     if not isinstance(document, expected_type):

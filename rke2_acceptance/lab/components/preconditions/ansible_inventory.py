@@ -6,7 +6,7 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
-import yaml
+from rke2_acceptance.common.workstation.yaml_loader import load_yaml
 
 
 def resolve_hostvars(path: Path) -> dict[str, dict[str, Any]]:
@@ -59,7 +59,7 @@ def _load_variable_files(base: Path) -> list[Any]:
         if base.is_dir()
         else [file for file in candidates if file.exists()][:1]
     )
-    return [yaml.safe_load(file.read_text()) for file in files if file.is_file()]
+    return [load_yaml(file.read_text()) for file in files if file.is_file()]
 
 
 if __name__ == "__main__":

@@ -10,8 +10,7 @@ import zipfile
 from contextlib import suppress
 from datetime import UTC, datetime
 
-import yaml
-
+from rke2_acceptance.common.workstation.yaml_loader import load_yaml
 from rke2_acceptance.lab.api.objects import (
     KubeObject,
     ObjectStore,
@@ -106,7 +105,7 @@ async def run_etcd_snapshot(call: Invocation, arguments: list[str]) -> int:
     Like the real command, it first warns about the keys in config.yaml that it does not know.
     """
     with suppress(FileError):
-        config = yaml.safe_load(call.files.read("/etc/rancher/rke2/config.yaml", call.user)) or {}
+        config = load_yaml(call.files.read("/etc/rancher/rke2/config.yaml", call.user)) or {}
         for key in (key for key in config if key not in _ACCEPTED_CONFIG_KEYS):
             # The real command warns once per value, and prints a literal backslash and n.
             for _ in config[key] if isinstance(config[key], list) else [key]:

@@ -1,12 +1,12 @@
 'name: example':
   - by: 'name: "\UFFFFFFFF"'
-    says: '1: is not valid YAML: a number in an escape or directive is too large'
+    says: '1: is not valid YAML: while parsing a quoted scalar: found invalid Unicode character escape code'
   - by: 'name: !!str example'
     says: '1: found a tag (`!`), expected a plain value'
   - by: 'name: [[[[[[[[[[[[[[[[[[[[[[[[[[[[[[[[[[[[[[[[]]]]]]]]]]]]]]]]]]]]]]]]]]]]]]]]]]]]]]]]'
-    says: "1: found more than 16 levels, expected the inventory's tables"
+    says: "1: found more than 16 levels of nesting"
   - by: "name: a\u0000b"
-    says: '1: found the character U+0000, expected printable text'
+    says: '1: found a control character or another encoding, expected text saved as UTF-8'
 
 '  rke2: v1':
   - by: '  rke2: &a v1'
@@ -20,17 +20,17 @@
 
 '  port: 2222':
   - by: "\tport: 2222"
-    says: '9: found a tab, expected spaces (YAML does not indent with tabs)'
+    says: '9: is not valid YAML: while scanning a plain scalar: found a tab character that violates indentation'
   - by: '   port: 2222'
-    says: '9: is not valid YAML: mapping values are not allowed here'
+    says: '9: is not valid YAML: mapping values are not allowed in this context'
 
 "limits:\n":
   - by: "---\nlimits:\n"
-    says: '74: found a second document (`---`), expected one document'
+    says: '74: is not valid YAML: expected a single document in the stream: but found another document'
 
 '  ports: [3300, 6789]':
   - by: '  ports: [3300, 6789'
-    says: "71: is not valid YAML: while parsing a flow sequence: expected ',' or ']', but got ':'"
+    says: "70: is not valid YAML: while parsing a flow sequence: did not find expected ',' or ']'"
 
 '  user: ubuntu':
   - by: '  user: "ubu\tntu"'

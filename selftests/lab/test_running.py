@@ -115,7 +115,7 @@ def test_several_labs_run_concurrently(tmp_path):
         (["serve", "--phase=z"], "no phase `z`"),
         (["serve", "--rtt=soon"], "`soon` is not a round-trip time"),
         (["serve", "--scenario=/nowhere.yaml"], "/nowhere.yaml: the scenario cannot be read"),
-        (["serve", "--scenario=/dev/zero"], "/dev/zero: not a scenario: it is not a regular file"),
+        (["serve", "--scenario=/dev/zero"], "/dev/zero: the scenario is not a regular file"),
         (["describe", "--reports=/dev/zero"], "lab: /dev/zero/.lab: Not a directory"),
         (["frobnicate"], "invalid choice"),
     ],

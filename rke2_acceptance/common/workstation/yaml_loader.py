@@ -54,20 +54,23 @@ def compose_yaml(
     return node
 
 
-def _check_events(content: bytes | str, max_depth: int, *checks: Callable[[Any], str]) -> None:
+def _check_events(
+    content: bytes | str, max_depth: int, *checks: Callable[[yaml.Event], str]
+) -> None:
     """Check the first document before it is composed, because deep nesting would crash C code."""
     depth = 0
     for event in yaml.parse(content, FastSafeLoader):
+        mark: Any = event.start_mark
         if isinstance(event, yaml.DocumentEndEvent):
             return
         depth += isinstance(event, yaml.CollectionStartEvent)
         depth -= isinstance(event, yaml.CollectionEndEvent)
         if depth > max_depth:
             too_deep = f"found more than {max_depth} levels of nesting"
-            raise _RefusedEventError(problem=too_deep, problem_mark=event.start_mark)
+            raise _RefusedEventError(problem=too_deep, problem_mark=mark)
         for check in checks:
             if problem := check(event):
-                raise _RefusedEventError(problem=problem, problem_mark=event.start_mark)
+                raise _RefusedEventError(problem=problem, problem_mark=mark)
 
 
 def check_pasted_characters(event: yaml.Event) -> str:

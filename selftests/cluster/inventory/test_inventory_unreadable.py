@@ -35,7 +35,8 @@ CONTENTS = {
     ),
     b"- " * 100_000: "1: found more than 16 levels of nesting",
     b"%YAML " + b"9" * 5000 + b".1\n--- {}\n": (
-        "1: is not valid YAML: while scanning a %YAML directive: found extremely long version number"
+        "1: is not valid YAML: while scanning a %YAML directive: "
+        "found extremely long version number"
     ),
 }
 

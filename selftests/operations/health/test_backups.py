@@ -60,7 +60,7 @@ def test_health_compares_the_saved_token(lab, tmp_path, changes):
 
 @pytest.mark.parametrize(
     ("name", "reason"),
-    [("missing", "No such file"), ("directory", "Is a directory"), ("vault", "is encrypted")],
+    [("missing", "No such file"), ("directory", "is a directory"), ("vault", "is encrypted")],
 )
 def test_a_saved_token_that_cannot_be_read_is_a_warning(lab, tmp_path, name, reason):
     (tmp_path / "directory").mkdir()

@@ -21,8 +21,7 @@ pytestmark = pytest.mark.thorough
 
 GUIDE = (ROOT / "docs" / "development" / "writing-a-check.md").read_text("utf-8")
 EXAMPLES = re.findall(r"(?s)```python\n(.+?)```", GUIDE)
-# test_manual.py checks the example that quotes a built-in gate.
-CHECK, REPAIR, HEALTH_TEST, IMPORTS, BUILT_IN_TEST, GATE_ENTRY, GATE_TEST, _, ROLL_TEST = EXAMPLES
+CHECK, REPAIR, HEALTH_TEST, IMPORTS, BUILT_IN_TEST, GATE_ENTRY, GATE_TEST, ROLL_TEST = EXAMPLES
 CATALOG_ENTRY, SCENARIO = re.findall(r"(?s)```yaml\n(.+?)```", GUIDE)
 CLOCK_IS_BEHIND = {"faults": [{"clock-skew": {"host": "rke-cp02", "seconds": -90}}]}
 CLOCK_IS_UNREADABLE = {"replies": [{"host": "rke-cp02", "command": "timedatectl", "stdout": ""}]}

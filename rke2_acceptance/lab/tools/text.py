@@ -34,15 +34,6 @@ def _expand_escapes(text: str) -> str:
     return re.sub(r"\\(.)", lambda match: _ESCAPES.get(match[1], match[0]), text)
 
 
-def _expand_byte_escapes(text: str) -> bytes:
-    """Return the bytes of a text that may also have escapes of three octal digits."""
-    parts = re.split(r"\\([0-3][0-7]{2})", text)
-    return b"".join(
-        bytes([int(part, 8)]) if index % 2 else _expand_escapes(part).encode()
-        for index, part in enumerate(parts)
-    )
-
-
 def _decode_lines(data: bytes) -> list[str]:
     """Decode bytes into lines, preserving any bytes that are not valid UTF-8."""
     return data.decode(errors="surrogateescape").splitlines()
@@ -260,7 +251,7 @@ async def uniq(call: Invocation) -> None:
 async def tr(call: Invocation) -> None:
     """Emulate `tr -d SET` and `tr SET SET`, without ranges."""
     options, data = call.parse_options("-d"), await call.streams.stdin.read()
-    sets = [_expand_byte_escapes(word) for word in options.positional]
+    sets = [_expand_escapes(word).encode() for word in options.positional]
     if len(sets) != (1 if "-d" in options else 2) or re.search(rb"[-\[]", b"".join(sets)):
         raise UsageError("tr: missing operand")
     old, new = sets[0], sets[-1]

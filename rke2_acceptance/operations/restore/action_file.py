@@ -25,7 +25,7 @@ class RemoteCommand:
         remote: The command line for the node's shell, without sudo.
         sudo: Either `yes` or `password` if the command needs sudo.
         input: The workstation's file that the command reads.
-        reader: The program that prints that file, which is `cat` or `unzip`.
+        reader: The program that prints that file, which is `cat`, `unzip` or `tr`.
         output: The workstation's file that receives the output if the command succeeds.
         record: The name of the file in the workspace that records a failure.
     """

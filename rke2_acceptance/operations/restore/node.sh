@@ -239,9 +239,8 @@ step_set_token() {
     require_not_started
     require_first_time token-set
     BYTE_ORDER_MARK=$(printf "\357\273\277")
-    # The three bytes that UTF-16 adds to ASCII never occur in a token that is saved as UTF-8.
-    PASSWORD=$(tr -d "\r\n\000\376\377" | sed -E -e "s/^$BYTE_ORDER_MARK//" \
-        -e "s/^[[:space:]]+//" -e "s/[[:space:]]+\$//" -e "s/^K10[0-9a-f]*::[^:]*://")
+    PASSWORD=$(tr -d "\r\n" | sed -E -e "s/^$BYTE_ORDER_MARK//" -e "s/^[[:space:]]+//" \
+        -e "s/[[:space:]]+\$//" -e "s/^K10[0-9a-f]*::[^:]*://")
     printf %s "$PASSWORD" | sha256sum | grep -q "^$PASSWORD_HASH" ||
         refuse "the input is not the token that opens the snapshot, saved as UTF-8"
     mkdir -p "$CONFIG_FILE.d" || exit

@@ -175,6 +175,22 @@ def test_a_failed_download_keeps_the_earlier_copy_and_leaves_no_part(workstation
     assert saved.stat().st_mode & 0o777 == 0o600
 
 
+@pytest.mark.parametrize(
+    ("saved", "sent"),
+    [
+        ("\ufeffgeheim\n".encode("utf-16-le"), "geheim"),
+        ("\ufeffgeheim\n".encode("utf-16-be"), "geheim"),
+        ("geheim-\xfe\xff\n".encode(), "geheim-\xfe\xff"),
+    ],
+)
+def test_a_token_arrives_as_utf8_which_every_nodes_script_reads(workstation, saved, sent):
+    token = workstation.home / "token"
+    token.write_bytes(saved)
+    workstation.attempt.token_file = str(token)
+    assert workstation.run(build_action("set-token")).returncode == 0
+    assert workstation.read_lines(f"{ONE}.input") == [sent]
+
+
 @pytest.mark.external
 def test_an_archive_is_unpacked_on_the_way(workstation):
     workstation.attempt.snapshot_file = str(workstation.home / "snapshot [1].zip")

@@ -173,12 +173,10 @@ def test_a_truncated_script_another_host_and_an_old_attempt_do_nothing(server):
     assert server.shell(stdin=guard).returncode == server.step("stop") == REFUSED
 
 
-@pytest.mark.parametrize("encoding", ["utf-8", "utf-16-le", "utf-16-be"])
-def test_a_token_is_read_as_editors_save_it_and_is_removed_by_undo(server, encoding):
+def test_a_token_is_read_as_editors_save_it_and_is_removed_by_undo(server):
     server.shell(stdin=server.build_guard())
     assert server.step("set-token", b"wrong") == REFUSED
-    saved = f"\ufeffK10{'a' * 64}::server:{PASSWORD} \r\n".encode(encoding)
-    assert server.step("set-token", saved) == 0
+    assert server.step("set-token", f"\ufeffK10{'a' * 64}::server:{PASSWORD} \r\n".encode()) == 0
     stored = server.root / "config.yaml.token-one"
     assert stored.read_text() == f"{PASSWORD}\n"
     assert stored.stat().st_mode & 0o777 == 0o600

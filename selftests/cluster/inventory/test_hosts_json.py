@@ -92,6 +92,12 @@ def test_the_key_is_relative_to_the_inventory_and_the_argument_overrides_it(bare
     assert load_inventory(path, hosts_json=other).nodes[3].address == IPv4Address("10.72.0.49")
 
 
+def test_an_emoji_in_another_variable_does_no_harm(bare, write):
+    groups = grouped(ADDRESSES) | {"notes": {"vars": {"motd": "\U0001f680", "path": "C:\\udead"}}}
+    hosts = write(json.dumps(groups), "hosts.json")
+    assert load_inventory(write(bare), hosts_json=hosts).bastion.address == "192.0.2.10"
+
+
 def test_both_files_are_in_the_digest(bare, write):
     path, hosts = write(bare), write(json.dumps(grouped(ADDRESSES)), "hosts.json")
     both = hashlib.sha256(path.read_bytes() + hosts.read_bytes()).hexdigest()

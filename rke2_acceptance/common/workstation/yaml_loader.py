@@ -28,6 +28,9 @@ YAML_ERRORS: Final = (
 _MAX_DEPTH: Final = 100
 _PASTED_CHARACTER: Final = re.compile(r"^[\xab\xbb\u2018-\u201f]|[^\S\x00-\x7f]")
 """A typographic quote at the start, or a space outside ASCII. YAML takes both as part of a word."""
+_LINE_WITH_PASTED_CHARACTER: Final = re.compile(
+    r"(?m)^(?:[^#\n]*?(\xa0)|(?:[^#\n]*?[:-])? *+([\xab\xbb\u2018-\u201f]))"
+)
 
 
 class _RefusedEventError(yaml.MarkedYAMLError):
@@ -85,6 +88,19 @@ def check_pasted_characters(event: yaml.Event) -> str:
     )
 
 
+def locate_pasted_character(text: str) -> str:
+    """Return a clause for an error about a no-break space or a typographic quote, if there is one.
+
+    Both are hard to see, and the error that they cause is often about another line or field.
+    """
+    if not (match := _LINE_WITH_PASTED_CHARACTER.search(text)):
+        return ""
+    where = "in line " + str(text.count("\n", 0, match.start()) + 1)
+    if match[1]:
+        return f"; found a no-break space (U+00A0) {where}: delete it, or type an ordinary space"
+    return f"; found a typographic quote (U+{ord(match[2]):04X}) {where}: type a straight one"
+
+
 def get_error_line(error: yaml.YAMLError, content: bytes) -> int:
     """Return the 1-based line of an error in this content."""
     if isinstance(error, yaml.reader.ReaderError):
@@ -97,7 +113,7 @@ def get_error_line(error: yaml.YAMLError, content: bytes) -> int:
     return mark.line + 1 if mark else 1
 
 
-def describe_yaml_error(error: yaml.YAMLError) -> str:
+def describe_yaml_error(error: yaml.YAMLError, content: bytes = b"") -> str:
     """Describe an error of `compose_yaml`. libyaml's messages never quote the file."""
     if isinstance(error, _RefusedEventError):
         return str(error.problem)
@@ -108,4 +124,4 @@ def describe_yaml_error(error: yaml.YAMLError) -> str:
         return f"{message}, such as a tab or a backtick"
     if error.context == "while scanning an alias":
         return f"{message}; put a pattern that starts with `*` in quotes"
-    return message
+    return message + locate_pasted_character(decode_text(content, "replace"))

@@ -13,7 +13,7 @@ from rke2_acceptance.cluster.inventory import document, values
         ("port: 22\u00a0", r"f:1: .*U\+00A0"),
         ("port:\u00a022", r"f:1: .*U\+00A0"),
         ("\u00a0\u00a0port: 22", r"f:1: .*U\+00A0"),
-        ("name: a\nport:\u00a022\nuser: b", "f:2: is not valid YAML"),
+        ("name: a\nport:\u00a022\nuser: b", "f:2: is not valid YAML.* no-break space"),
         ("port: 2\u200b2", r"found .2\\u200b2."),
         ("port: */web-0", "in quotes"),
         ("port: *-web", "in quotes"),

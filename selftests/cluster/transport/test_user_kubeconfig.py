@@ -223,22 +223,24 @@ users:
 
 
 @pytest.mark.parametrize("encoding", ["utf-8", "utf-16"])
-def test_a_no_break_space_in_place_of_any_space_is_refused(site, encoding):
+def test_a_no_break_space_in_place_of_any_space_is_named(site, encoding):
     for position, character in enumerate(PASTED_KUBECONFIG):
         if character == " ":
             before = PASTED_KUBECONFIG[:position]
             text = f"{before}\u00a0{PASTED_KUBECONFIG[position + 1 :]}"
-            assert get_refusal(site.write("config", text.encode(encoding)))
+            line = before.count("\n") + 1
+            refusal = get_refusal(site.write("config", text.encode(encoding)))
+            assert refusal.count(f"no-break space (U+00A0) in line {line}:") == 1
 
 
 @pytest.mark.parametrize(
     ("old", "new", "message"),
     [
-        ("    server", "\tserver", "is not valid YAML at line 5"),
+        ("    server", "\tserver", "such as a tab"),
         ("current", "```\ncurrent", "is not valid YAML at line 1"),
-        ("hush", "hush\x1b", "is not valid YAML at line 14"),
+        ("hush", "hush\x1b", "at line 14: found a control character"),
         ("hush", "hush\u200b", "its `token` has a line break or a control character"),
-        ("https", "\u201chttps", "`server`"),
+        ("https", "\u201chttps", "typographic quote (U+201C) in line 5"),
         ("- name", "\u2013 name", "is not valid YAML at line 4"),
     ],
 )
@@ -251,6 +253,7 @@ def test_tabs_between_words_and_odd_characters_in_comments_do_no_harm(site):
     text = PASTED_KUBECONFIG.replace(": ", ":\t").replace("\n", "\t# a\u00a0note\n")
     path = site.write("config", text.encode())
     assert load_user_kubeconfig(path, None, len)
+    assert "no-break" not in get_refusal(path, "missing")
 
 
 def test_a_missing_file_is_named(site, monkeypatch):

@@ -45,6 +45,15 @@ STAND_INS = {
         echo "Snapshot one saved." >&2
         echo '{"items": [{"spec": {"snapshotName": "one", "location": "file://'"$0"'"}}]}'
     """,
+    # The lab has its own option for an inventory, and refuses the one that the playbook passes.
+    "suite-on-lab": f"""
+        for argument; do
+            shift
+            case $argument in --inventory=*) argument=--lab-${{argument#--}} ;; esac
+            set -- "$@" "$argument"
+        done
+        exec {PROGRAMS / "rke2-acceptance"} "$@" --lab
+    """,
 }
 
 
@@ -77,17 +86,12 @@ def run_playbook(root, status, **variables):
         "ansible_become": False,
         "installer_path": f"{root}/installer-{{{{ inventory_hostname }}}}",
         "rke2_version": TARGET,
-        "rke2_inventory": "unused.yaml",
+        "rke2_inventory": str(CLUSTERS / "agents.yaml"),
         "rke2_installer_url": f"file://{root}/bin/install.sh",
         "rke2_snapshot_directory": "copies",
         "rke2_accept": ["next.outage: it has one server"],
-        "rke2_acceptance_command": str(PROGRAMS / "rke2-acceptance"),
-        "rke2_acceptance_options": [
-            "--lab",
-            f"--lab-inventory={CLUSTERS / 'agents.yaml'}",
-            "--scenario=scenario.yaml",
-            "--reports=reports",
-        ],
+        "rke2_acceptance_command": f"{root}/bin/suite-on-lab",
+        "rke2_acceptance_options": ["--scenario=scenario.yaml", "--reports=reports"],
     }
     program = os.environ.get("ANSIBLE_PLAYBOOK", PROGRAMS / "ansible-playbook")
     result = subprocess.run(

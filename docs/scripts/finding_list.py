@@ -22,8 +22,7 @@ _PAGE_HEADER = """\
 
 # Findings
 
-`rke2-acceptance explain H11.memory` prints the meaning and the repair of any code. This page has
-the repairs of health's codes, which also appear in monitoring, where there is no card.
+Each code has its meaning and its repair, which `rke2-acceptance explain H11.memory` also prints.
 `rke2-acceptance list checks` says what each check's PASS means.
 
 - A finding that is marked **warning** does not fail its check. The mark **UNKNOWN** means that the
@@ -136,13 +135,11 @@ def _render_section(
             if earlier_code and entry.limit_names:
                 limit = f"The thresholds are the same as for `{earlier_code}`."
             description += f" {limit}"
-        yield f"**`{code}`**{_MARKS.get(entry.limit, '')}: {description}\n"
-        if code.startswith(("preflight.", "network.", "backup.")):
-            continue
         repair = entry.repair
         if earlier_code := _find_earlier_code(repair, code, first_codes):
             repair = f"Repair it as for `{earlier_code}`."
-        yield f"- {repair}\n"
+        mark = _MARKS.get(entry.limit, "")
+        yield f"**`{code}`**{mark}: {description}\n\n- {repair}\n"
 
 
 def _find_earlier_code(text: str, code: str, first_codes: dict[str, str]) -> str | None:
@@ -161,7 +158,7 @@ def _render_host_rules() -> Iterator[str]:
         for code, rule in HOST_RULES.items():
             if (rule.before_start, rule.running) == levels:
                 meaning = format_sentence(rule.summary)
-                yield f"**`preflight.{code}`**: {meaning}\n"
+                yield f"**`preflight.{code}`**: {meaning}\n\n- {rule.repair}\n"
 
 
 def _format_limit(entry: CatalogEntry) -> str:

@@ -19,6 +19,7 @@ from selftests.advice.state_machine import draw_sequence, find_violation, shorte
 
 SEQUENCES = 2_000
 SEQUENCES_IN_CI = 60
+SEQUENCES_IN_A_PART = 97
 
 
 @pytest.fixture(autouse=True)
@@ -58,7 +59,16 @@ def test_a_failed_gate_waits_for_the_rest_of_a_skipped_phase_that_has_since_begu
 
 
 @pytest.mark.thorough
+def test_a_rebuilt_cluster_inherits_no_gate_that_was_not_done():
+    adoption = "'--adopt=b,c,e,d,d2=Ada: the operations log' '--adopt=f6=not done: Ada, no time'"
+    steps = [("adopt", adoption), ("wipe_and_rebuild",)]
+    assert find_violation("done", steps, compares_views=False) == ""
+
+
+# In parts, the sequences use every core, and one failure does not hide all later ones.
+@pytest.mark.thorough
 @pytest.mark.extended
-def test_all_other_sequences_keep_the_invariants():
-    for seed in range(SEQUENCES_IN_CI, SEQUENCES):
+@pytest.mark.parametrize("first", range(SEQUENCES_IN_CI, SEQUENCES, SEQUENCES_IN_A_PART))
+def test_all_other_sequences_keep_the_invariants(first):
+    for seed in range(first, first + SEQUENCES_IN_A_PART):
         check_seed(seed)

@@ -4,6 +4,7 @@ Pass a file as bytes. libyaml itself handles CRLF, byte order marks and UTF-16.
 """
 
 import re
+import unicodedata
 from collections.abc import Callable
 from typing import Any, Final
 
@@ -29,7 +30,8 @@ _MAX_DEPTH: Final = 100
 _PASTED_CHARACTER: Final = re.compile(r"^[\xab\xbb\u2018-\u201f]|[^\S\x00-\x7f]")
 """A typographic quote at the start, or a space outside ASCII. YAML takes both as part of a word."""
 _LINE_WITH_PASTED_CHARACTER: Final = re.compile(
-    r"(?m)^(?:[^#\n]*?(\xa0)|(?:[^#\n]*?[:-])? *+([\xab\xbb\u2018-\u201f]))"
+    r"(?m)^(?:[^#\n]*?([\xa0\xad\u2000-\u200f\u202f\u205f\u2060\u3000])"
+    r"|(?:[^#\n]*?[:-])? *+([\xab\xbb\u2018-\u201f]))"
 )
 
 
@@ -89,7 +91,7 @@ def check_pasted_characters(event: yaml.Event) -> str:
 
 
 def locate_pasted_character(text: str) -> str:
-    """Return a clause for an error about a no-break space or a typographic quote, if there is one.
+    """Return a clause for an error about an invisible character or a typographic quote, if any.
 
     Both are hard to see, and the error that they cause is often about another line or field.
     """
@@ -97,7 +99,8 @@ def locate_pasted_character(text: str) -> str:
         return ""
     where = "in line " + str(text.count("\n", 0, match.start()) + 1)
     if match[1]:
-        return f"; found a no-break space (U+00A0) {where}: delete it, or type an ordinary space"
+        name = f"{unicodedata.name(match[1]).lower()} (U+{ord(match[1]):04X})"
+        return f"; found a {name} {where}: delete it, or type an ordinary space"
     return f"; found a typographic quote (U+{ord(match[2]):04X}) {where}: type a straight one"
 
 

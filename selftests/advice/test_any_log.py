@@ -19,7 +19,7 @@ from selftests.advice.state_machine import draw_sequence, find_violation, shorte
 
 SEQUENCES = 2_000
 SEQUENCES_IN_CI = 60
-SEQUENCES_IN_A_PART = 97
+SEQUENCES_IN_A_PART = 970
 
 
 @pytest.fixture(autouse=True)
@@ -65,7 +65,7 @@ def test_a_rebuilt_cluster_inherits_no_gate_that_was_not_done():
     assert find_violation("done", steps, compares_views=False) == ""
 
 
-# In parts, the sequences use every core, and one failure does not hide all later ones.
+# In two parts, the sequences use two cores.
 @pytest.mark.thorough
 @pytest.mark.extended
 @pytest.mark.parametrize("first", range(SEQUENCES_IN_CI, SEQUENCES, SEQUENCES_IN_A_PART))

@@ -1,4 +1,4 @@
-"""Parses ISO 8601 times that may be invalid, because they come from a host or a stored file."""
+"""Parses ISO 8601 times from a host or a stored file, which may be invalid, and formats times."""
 
 from datetime import UTC, datetime
 
@@ -18,3 +18,8 @@ def parse_utc(value: object) -> datetime | None:
         return time.astimezone(UTC) if time and time.tzinfo else None
     except OverflowError:
         return None
+
+
+def format_minute(time: datetime) -> str:
+    """Return a time that is in UTC in the form `2026-11-30 14:03Z`."""
+    return f"{time:%Y-%m-%d %H:%M}Z"

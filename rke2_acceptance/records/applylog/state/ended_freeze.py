@@ -3,6 +3,7 @@
 from dataclasses import replace
 from typing import Final
 
+from rke2_acceptance.common.messages.times import format_minute
 from rke2_acceptance.records.applylog.record import (
     GateRecord,
     LogLine,
@@ -18,7 +19,7 @@ def end_freeze(record: GateRecord, line: LogLine) -> GateRecord:
 
     The verdict stays, so that the drill keeps blocking later phases and cannot be attested.
     """
-    ended_at = f"{line.time:%Y-%m-%d %H:%M}Z"
+    ended_at = format_minute(line.time)
     summary = f"the restore test did not pass; the servers had recovered by {ended_at}"
     findings = map(dict_or_empty, list_or_empty(record.found.get("findings"))[:1])
     reasons = [finding.get("seen", "") for finding in findings]

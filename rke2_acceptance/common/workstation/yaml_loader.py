@@ -26,7 +26,7 @@ YAML_ERRORS: Final = (
 )
 """What PyYAML raises for bad text. A value such as `!!bool maybe` gives a built-in exception."""
 
-_MAX_DEPTH: Final = 100
+MAX_DEPTH: Final = 100
 _PASTED_CHARACTER: Final = re.compile(r"^[\xab\xbb\u2018-\u201f]|[^\S\x00-\x7f]")
 """A typographic quote at the start, or a space outside ASCII. YAML takes both as part of a word."""
 _LINE_WITH_PASTED_CHARACTER: Final = re.compile(
@@ -41,14 +41,14 @@ class _RefusedEventError(yaml.MarkedYAMLError):
 
 def load_yaml(content: bytes | str) -> Any:
     """Return the first document as Python data, or None. Raise one of `YAML_ERRORS` if invalid."""
-    _check_events(content, _MAX_DEPTH)
+    _check_events(content, MAX_DEPTH)
     return next(yaml.load_all(content, FastSafeLoader), None)
 
 
 def compose_yaml(
     content: bytes | str,
     *checks: Callable[[yaml.Event], str],
-    max_depth: int = _MAX_DEPTH,
+    max_depth: int = MAX_DEPTH,
 ) -> yaml.Node | None:
     """Return the root node of the only document, or None. Raise `YAMLError` if it is invalid.
 

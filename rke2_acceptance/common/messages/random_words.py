@@ -41,6 +41,11 @@ _IDENTIFIER: Final = re.compile(
     # A field whose short words each have a vowel, such as `dbSizeInUse`.
     r"|[A-Za-z][a-z]++(?>[AEIOU][a-z]++|[A-Z](?=[a-z]{0,3}[aeiouy])[a-z]++)++"
 )
+_REST_OF_DNS_NAME: Final = re.compile(
+    r"[A-Za-z0-9-]{0,63}+(?:\.[a-z0-9-]{1,63}+){0,8}\.[a-z]{2,12}+(?![\w@-])"
+)
+_DEVICE_PREFIX: Final = re.compile(r"(?<![\w./-])/dev/(?!shm/)[\w./:-]*+\Z")
+_MAX_DEVICE_LENGTH: Final = 200
 
 _BARE_ID: Final = re.compile(r"[0-9a-f]{32}")
 
@@ -91,19 +96,36 @@ def hide_noted_words(text: str) -> str:
 def _is_random_run(run: re.Match[str]) -> bool:
     """Return whether pieces that punctuation joins look generated when they are taken together."""
     parts = _PART.findall(run[0])
-    return not run[0].isupper() and sum(map(len, parts)) >= _MIN_LENGTH and _are_short(parts)
+    is_random = not run[0].isupper() and sum(map(len, parts)) >= _MIN_LENGTH and _are_short(parts)
+    return is_random and not _names_host_or_device(run)
 
 
 def _is_random_word(word: re.Match[str]) -> bool:
-    """Return whether a word changes between digits and cases more often than a name does."""
+    """Return whether a word looks generated, and is not known to be a name."""
     if word[0] in _known_words or _IDENTIFIER.fullmatch(word.string, *word.span()):
         return False
-    parts = _PART.findall(word[0])
+    return _looks_generated(word[0]) and not _names_host_or_device(word)
+
+
+def _names_host_or_device(word: re.Match[str]) -> bool:
+    """Return whether the word begins a DNS name, or is in a path below `/dev/`."""
+    text, start = word.string, word.start()
+    if _DEVICE_PREFIX.search(text, max(0, start - _MAX_DEVICE_LENGTH), start):
+        return True
+    # Some tokens have dots too, but they mix cases.
+    has_one_case = word[0].islower() or word[0].isupper()
+    is_first = not text.endswith(".", 0, start)
+    return has_one_case and is_first and bool(_REST_OF_DNS_NAME.match(text, word.end()))
+
+
+def _looks_generated(word: str) -> bool:
+    """Return whether a word changes between digits and cases more often than a name does."""
+    parts = _PART.findall(word)
     if sum(map(str.isdigit, parts)) > _MAX_NUMBERS:
         return True
-    if len(word[0]) <= _MAX_SHORT_NAME_LENGTH:
-        return not word[0].islower() and _are_short(parts)
-    return _are_short(parts) or _is_unpronounceable(word[0])
+    if len(word) <= _MAX_SHORT_NAME_LENGTH:
+        return not word.islower() and _are_short(parts)
+    return _are_short(parts) or _is_unpronounceable(word)
 
 
 def _is_unpronounceable(word: str) -> bool:

@@ -19,6 +19,7 @@ from rke2_acceptance.session.arguments.parsing import (
     reject_placeholder,
     require_person_name,
 )
+from rke2_acceptance.session.arguments.statements import mask_statement
 from rke2_acceptance.session.order.attesting import create_statement
 
 if TYPE_CHECKING:
@@ -88,7 +89,7 @@ def _parse_statement_part(text: str) -> str:
     """Return the cleaned text, or raise `UsageError` if it is a placeholder from the help."""
     cleaned = parse_required_text(text, "--adopt")
     reject_placeholder(cleaned, "--adopt", _PLACEHOLDERS)
-    return cleaned
+    return mask_statement(cleaned)
 
 
 def _parse_phase(name: str, *, done: bool) -> Step:

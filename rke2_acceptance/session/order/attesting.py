@@ -13,6 +13,7 @@ from rke2_acceptance.cluster.queries.finding_codes import FindingCode
 from rke2_acceptance.cluster.queries.findings import Finding, Hint
 from rke2_acceptance.common.findings.attestations import Attestation, AttestationRequest
 from rke2_acceptance.common.findings.verdicts import InconclusiveError, Verdict
+from rke2_acceptance.common.messages.random_words import declare_names
 from rke2_acceptance.common.workstation.installation import COMMAND
 from rke2_acceptance.procedures.gates import Gate, get_gate, is_verdict_reusable
 from rke2_acceptance.records.applylog.describe import ATTESTATION_FACT
@@ -156,6 +157,8 @@ def require_requests_answered(
                 f"{state} in this log, and can be attested only after a run that asks for it\n"
                 f"  run it:  {command}",
             )
+        # The mask of an attestation must not hide the name that it has to quote.
+        declare_names(request.subject for request in requests)
         latest = requests[0]
         if not _answers_request(gate.id, texts[gate.id], latest.scope, log):
             reason = f"must quote {latest.subject}"

@@ -45,12 +45,29 @@ def test_a_generated_word_is_hidden(secret):
         "/apis/discovery.k8s.io/v1beta1/endpointslices",
         "enp175s0f0np0 cali1a2b3c4d5e6 db01prod2a",
         "IPv6DualStack loadX509KeyPair dbSizeInUse TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256",
+        "lookup fra1k8s02db03.corp.example.com: no such host, FRA1K8S02DB03-a.example.org.",
+        "/dev/nvme10n1p12 '/dev/disk/by-id/nvme-Samsung_SSD_S4EVNX0R612345K'",
         "20260105T083303Z 2026-01-05T08:33:03.123456789Z",
     ],
 )
 def test_a_name_is_kept(name):
     assert hide_random_words(name) == name
     assert not list(list_random_words(name))
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        "Vb3nRt8kLs2QwE6yHu9C.part.two",
+        "r8w2kd7xq4mz.Try again",
+        "r8w2kd7xq4mz.ab@db.example.com",
+        "example.com/dev/r8w2kd7xq4mz",
+        "/dev/shm/r8w2kd7xq4mz",
+        "/dev/sda r8w2kd7xq4mz",
+    ],
+)
+def test_a_word_that_is_only_near_a_dot_or_a_device_is_hidden(text):
+    assert "[redacted]" in hide_random_words(text)
 
 
 def test_the_name_of_a_node_is_kept_although_it_looks_generated():

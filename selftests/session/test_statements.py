@@ -1,0 +1,35 @@
+"""A note or an attestation loses what may be a secret, and keeps what it refers to."""
+
+import sys
+
+import pytest
+
+from rke2_acceptance.session.arguments.statements import mask_statement
+
+
+@pytest.mark.parametrize(
+    ("typed", "stored"),
+    [
+        ("logged in  with\nVb3nRt8kLs2QwE6yHu9C", "logged in with [redacted]"),
+        ("its value is " + "9d4c1f7e" * 8, "its value is …"),
+        ("https://a.example/bb3e1d43-dd92-4c14-83ff-d10236ee21b1.", "https://a.example/…."),
+        ("see https://a.example/hook?id=puffin", "see https://a.example/…"),
+    ],
+)
+def test_a_secret_leaves_the_text_and_the_command_line(typed, stored, monkeypatch):
+    monkeypatch.setattr(sys, "argv", ["pytest", f"--attest=0.3={typed}"])
+    assert mask_statement(typed) == stored
+    assert sys.argv == ["pytest", f"--attest=0.3={stored}"]
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        "Applied 4f2a9c1e7b4d4e8a9c6f1a2b3c4d5e6f7a8b9c0d for v1.36.4+rke2r1",
+        "2026-08-30, https://wiki.example.com/ops/F6-drills/2026#result, OPS-1234",
+        "the snapshot has sha256:" + "9d4c1f7e" * 8,
+        "Ada saw that csi-vol-3f2a9c1e-7b4d-4e8a-9c2f-1a2b3c4d5e6f is gone",
+    ],
+)
+def test_a_reference_is_kept(text):
+    assert mask_statement(text) == text

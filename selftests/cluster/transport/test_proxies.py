@@ -3,6 +3,7 @@
 import socket
 import ssl
 import threading
+import time
 from contextlib import suppress
 
 import pytest
@@ -20,7 +21,7 @@ def listener():
         yield server
 
 
-def serve(listener, *replies):
+def serve(listener, *replies, pause=0):
     """Answer each request with the next reply, byte by byte, and return the list of requests."""
     requests = []
 
@@ -31,6 +32,7 @@ def serve(listener, *replies):
                 requests.append(client.recv(4096))
                 for byte in reply:
                     client.sendall(bytes([byte]))
+                    time.sleep(pause)
             client.shutdown(socket.SHUT_WR)
             while client.recv(4096):
                 pass
@@ -88,6 +90,20 @@ def test_a_failed_handshake_is_described_without_the_password(
 def test_a_silent_proxy_times_out(listener, scheme):
     with pytest.raises(ConnectError, match=r"to the proxy failed: timed out after 0\.1 s"):
         open_tunnel(listener.getsockname()[1], scheme, timeout=0.1)
+
+
+@pytest.mark.parametrize(
+    ("scheme", "replies"),
+    [
+        ("http", [b"HTTP/1.1 200 Connection established\r\n\r\n"]),
+        ("socks5", [b"\x05\x02", b"\x01\x00", bytes([5, 0, 0, 4]) + bytes(18)]),
+    ],
+    ids=["http", "socks5"],
+)
+def test_the_timeout_covers_the_whole_reply_of_a_slow_proxy(listener, scheme, replies):
+    serve(listener, *replies, pause=0.05)
+    with pytest.raises(ConnectError, match=r"to the proxy failed: timed out after 0\.2 s"):
+        open_tunnel(listener.getsockname()[1], scheme, timeout=0.2)
 
 
 @pytest.mark.parametrize("scheme", ["http", "socks5"])

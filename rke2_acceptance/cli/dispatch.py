@@ -10,7 +10,7 @@ import sys
 from pathlib import Path
 
 from rke2_acceptance.cli.arguments import split_positional
-from rke2_acceptance.cli.mistakes import list_misread_options, list_overridden_options
+from rke2_acceptance.cli.mistakes import list_misread_options
 from rke2_acceptance.cli.usage import (
     SUBCOMMANDS,
     UsageError,
@@ -101,7 +101,7 @@ def _run(name: str, arguments: list[str]) -> int:
     if subcommand and wants_help(arguments):
         print(subcommand.get_help(arguments).format())
         return 0
-    for mistake in (*list_misread_options(arguments), *list_overridden_options(arguments, name)):
+    for mistake in list_misread_options(arguments):
         raise UsageError(mistake)
     # Most command lines do not need the help, which takes time to build.
     has_short_names = any(word.partition("=")[0] in PREFIXED_OPTIONS for word in arguments)

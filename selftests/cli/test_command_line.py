@@ -98,15 +98,11 @@ def test_mistakes_are_refused_with_advice(command, line, expected):
     assert expected in output
 
 
-def test_a_repeated_option_is_refused_unless_it_is_repeatable(command):
-    status, output, arguments = command("health --ssh a --ssh=b")
-    assert (status, arguments) == (4, None)
-    assert "One server is enough" in output
-    assert command("health --operator=a --operator=b")[1] == ""
-    assert "--to was given more than once" in command("upgrade before --to=1 --to=2")[1]
-    assert command("health --ssh a --ssh a --check=H1 --check=H2")[1] == ""
-    assert "--server was given more" in command("restore before --server=a --server=b")[1]
-    assert command("preflight --server=a --server=b")[1] == ""
+@pytest.mark.parametrize("line", ["health --ssh a --ssh=b", "upgrade before --to=1 --to=2"])
+def test_both_values_of_an_option_reach_pytest_which_takes_the_last(command, line):
+    _, output, arguments = command(line)
+    assert output == ""
+    assert arguments[-1].endswith(line[-2:])
 
 
 @pytest.mark.parametrize(

@@ -285,6 +285,18 @@ def test_only_the_platform_may_not_lose_an_operators_last_pod(namespace, is_stop
     assert steps.check([]) == ""
 
 
+def test_a_roll_does_not_wait_for_a_pod_that_nothing_owns():
+    def build_pod():
+        pod = next(item for item in database(A) if item["kind"] == "Pod")
+        del pod["metadata"]["ownerReferences"]
+        return pod
+
+    steps = Steps([build_pod()], replace(CLUSTER, platform_namespaces=("db",)))
+    steps.pass_first_agent([build_pod()])
+    assert steps.check([]) == ""
+    assert steps.check(delete_first_pod([build_pod()])) == ""
+
+
 @pytest.mark.parametrize(
     ("target", "is_retired"),
     [("1.30.8", False), ("1.30.9", True), ("1.31.4", False), ("1.31.5", True), ("1.33.0", True)],

@@ -8,6 +8,7 @@ from dataclasses import replace
 from functools import partial
 from typing import TYPE_CHECKING, Final, cast
 
+from rke2_acceptance.cluster.inventory.tenants import is_tenant_namespace
 from rke2_acceptance.cluster.queries.findings import Finding, Fix, Hint, Level
 from rke2_acceptance.cluster.queries.host.tcp import Ports, TcpResult
 from rke2_acceptance.cluster.queries.host.units import Units, parse_start_time
@@ -351,7 +352,7 @@ def check_workloads(ctx: RestoreContext) -> Iterator[Finding]:
         )
     if ctx.attempt.off:
         pods = get_pods(HealthContext.without_history(cluster, ctx.client, "H17"))
-        yield from check_stranded_pods(pods, ctx.attempt.off)
+        yield from check_stranded_pods(pods, ctx.attempt.off, cluster.platform_namespaces)
 
 
 def _is_before_end(ctx: RestoreContext, moment: datetime) -> bool:
@@ -360,11 +361,13 @@ def _is_before_end(ctx: RestoreContext, moment: datetime) -> bool:
     return not (logged and logged.ended_at and logged.ended_at < moment)
 
 
-def check_stranded_pods(pods: Sequence[PodSummary], off: Collection[str]) -> Iterator[Finding]:
+def check_stranded_pods(
+    pods: Sequence[PodSummary], off: Collection[str], platform: Sequence[str] | None
+) -> Iterator[Finding]:
     """Yield a finding for each workload with pods on nodes that are off.
 
     Their status is the snapshot's, so they may look Ready. It is a failure if a workload of
-    kube-system has no other pod that is Ready, and otherwise a warning.
+    the platform has no other pod that is Ready, and otherwise a warning.
     """
     served = {pod.workload for pod in pods if pod.ready and pod.node not in off}
     stranded: dict[str, list[PodSummary]] = {}
@@ -373,6 +376,7 @@ def check_stranded_pods(pods: Sequence[PodSummary], off: Collection[str]) -> Ite
             stranded.setdefault(pod.workload, []).append(pod)
     for workload, group in stranded.items():
         first = group[0]
+        is_tenant = is_tenant_namespace(first.namespace, platform)
         is_down = workload not in served and not first.runs_to_completion
         names = format_first_names([f"{pod.name} on {pod.node}" for pod in group], 3)
         observed = f"has pods that are stranded on nodes that are off: {names}"
@@ -388,6 +392,6 @@ def check_stranded_pods(pods: Sequence[PodSummary], off: Collection[str]) -> Ite
         yield Finding(
             f"{observed}, and no other pod is Ready" if is_down else observed,
             where=workload,
-            level=Level.FAIL if is_down and first.namespace == "kube-system" else Level.WARN,
+            level=Level.FAIL if is_down and not is_tenant else Level.WARN,
             hint=Fix("\n".join(steps)),
         )

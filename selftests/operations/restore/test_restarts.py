@@ -128,6 +128,8 @@ def test_the_completion_waits_for_every_gate_but_the_workloads():
         ({}, "off", [Level.FAIL]),
         ({}, "on", [Level.WARN]),
         ({"namespace": "shop"}, "off", [Level.WARN]),
+        ({"namespace": "argocd"}, "off", [Level.FAIL]),
+        ({"namespace": "argocd"}, "on", [Level.WARN]),
         ({"runs_to_completion": True}, "off", [Level.WARN]),
         ({"owner": "DaemonSet"}, "off", []),
         ({"finished": True}, "off", []),
@@ -144,7 +146,7 @@ def test_a_stranded_pod_fails_only_if_the_platform_has_no_other(changes, other_n
         "runs_to_completion": False,
     }
     pods = [SimpleNamespace(node=node, **fields | changes) for node in ("off", other_node)]
-    findings = list(after.check_stranded_pods(pods, {"off"}))
+    findings = list(after.check_stranded_pods(pods, {"off"}, ["argo*"]))
     assert [finding.level for finding in findings] == levels
     assert all("dns-a on off" in finding for finding in findings)
 

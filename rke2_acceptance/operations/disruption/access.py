@@ -69,5 +69,6 @@ def check_ports(ctx: Context, disruption: Disruption) -> Query[Findings]:
             unknown = (Finding(observed, level=Level.UNKNOWN),)
         else:
             names.update(registered)
-    findings = yield ports.blocked.subquery([node for node in cluster.nodes if node.name in names])
+    sources = [node for node in cluster.nodes if node.name in names]
+    findings = yield ports.blocked.subquery(sources, leaving=disruption.nodes)
     return (*findings, *unknown)

@@ -165,7 +165,8 @@ def assess(
         is_acceptable = accepted is not None and name in ACCEPTABLE
         refusals = []
         earlier = reported.get(name, [])
-        reported[name] = [finding for finding in list_findings(result) if finding not in earlier]
+        found = _locate(list_findings(result), question, disruption)
+        reported[name] = [finding for finding in found if finding not in earlier]
         for finding in reported[name]:
             reason = find_acceptance(accepted or {}, [name], finding.where.split(", "))
             if finding.level is Level.UNKNOWN and not needs_answer:
@@ -181,6 +182,15 @@ def assess(
         if refusals:
             assessment.refusals[question] = tuple(refusals)
     return assessment
+
+
+def _locate(
+    findings: Sequence[Finding], question: Question, disruption: Disruption
+) -> Sequence[Finding]:
+    """Attribute blocked ports to the node that stops, so that one acceptance covers them all."""
+    if question is not Question.PORTS or len(disruption.nodes) != 1:
+        return findings
+    return [Finding(finding, where=disruption.node.name) for finding in findings]
 
 
 def _format_note(label: str, finding: Finding) -> str:

@@ -41,7 +41,8 @@ class Question(StrEnum):
     @property
     def reported_as(self) -> Question:
         """Return the question whose id stands for this one in messages and in `--accept`."""
-        return Question.CONFIGURATION if self is Question.DATASTORE else self
+        others = {Question.DATASTORE: Question.CONFIGURATION, Question.PORTS: Question.REJOIN}
+        return others.get(self, self)
 
 
 @dataclass(frozen=True, slots=True)
@@ -59,7 +60,6 @@ class Disruption:
         can_read_secrets: False while a rotated key keeps some servers from reading Secrets.
         has_kubeconfig: False if the kubeconfig that the inventory names may not exist yet.
         probes_all_agents: Whether every agent tests its connections before a server goes down.
-        needs_etcd_ports: Whether a blocked port of etcd counts as an obstacle to rejoining.
         is_unknown_accepted: Returns whether the operator accepts that a node cannot be checked.
         list_hosts_behind: Returns the hosts whose SSH connection passes through the named node.
         record_observed: Receives a sentence about what was read, and the question that read it.

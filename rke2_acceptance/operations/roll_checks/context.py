@@ -35,6 +35,7 @@ from rke2_acceptance.operations.disruption.acceptances import (
 )
 from rke2_acceptance.operations.health import registry
 from rke2_acceptance.operations.health.context import HealthContext
+from rke2_acceptance.procedures.rolls.events import RollKind
 from rke2_acceptance.procedures.rolls.state import NodeStatus
 from rke2_acceptance.records.applylog.health.results import LEFT_OUT
 
@@ -158,6 +159,7 @@ class RollContext(Context):
             for name, progress in self.state.nodes.items()
             if progress.status is not NodeStatus.PENDING
         }
+        replaced = self.state.nodes.keys() - changed if self.state.kind is RollKind.REPLACE else ()
         consistency_facts: Mapping[str, Any] = {}
         for check_id in check_ids:
             if explain_left_out(cluster, check_id) and not cluster.discovery_errors:
@@ -167,7 +169,7 @@ class RollContext(Context):
             checked = cluster if has_grace else without_grace
             ctx = self.add_history(HealthContext.without_history(checked, client, check_id))
             ctx = replace(ctx, now=now, hosts=hosts, roll=self.state if excuse_roll else None)
-            ctx = replace(ctx, skipped=self.state.skipped, changed=changed)
+            ctx = replace(ctx, skipped=self.state.skipped, changed=changed, to_be_replaced=replaced)
             findings += registry.run_health_check(ctx, node)
             for portion, reason in ctx.facts.get(LEFT_OUT, {}).items():
                 if Reason(reason).code == ReasonCode.NOT_CHECKED:

@@ -42,6 +42,7 @@ from rke2_acceptance.operations.roll_checks.new_failures import (
     find_gate_acceptance,
     is_ended_by_upgrade,
     is_left_to_configuration_gate,
+    is_left_to_rejoin_gate,
     is_left_to_workload_gates,
     is_yet_to_be_repaired,
 )
@@ -211,7 +212,9 @@ def _select_failures(
         finding.copy_with(level=Level.FAIL) if finding.waived else finding
         for finding in findings
         if finding.level is not Level.WARN or _is_never_accepted(finding)
-        if not is_left_to_configuration_gate(finding, roll)
+        if not (
+            is_left_to_configuration_gate(finding, roll) or is_left_to_rejoin_gate(finding, roll)
+        )
     ]
 
 

@@ -85,12 +85,31 @@ def test_a_port_is_tested_only_from_the_nodes_that_use_it(lab):
     assert ways.try_reboot(lab) == ways.Outcome()
 
 
-def test_health_warns_about_a_blocked_port(lab):
-    inject(f"port-closed: {{node: {THIRD}, port: 6443}}", lab)
+@pytest.mark.parametrize(
+    ("port", "servers", "level"),
+    [
+        (2379, [THIRD], Level.FAIL),
+        (2380, [THIRD], Level.FAIL),
+        (6443, [THIRD], Level.FAIL),
+        (9345, [THIRD], Level.WARN),
+        (9345, [SECOND, THIRD], Level.WARN),
+        (9345, [FIRST, SECOND, THIRD], Level.FAIL),
+    ],
+    ids=str,
+)
+def test_health_fails_for_a_blocked_port_unless_another_supervisor_is_open(
+    lab, port, servers, level
+):
+    inject(", ".join(f"port-closed: {{node: {name}, port: {port}}}" for name in servers), lab)
     context = HealthContext.without_history(lab.cluster, ways.Client(lab), "H35")
-    (finding,) = check_server_ports(context)
-    assert (finding.id, finding.level) == (f"H35.port-blocked {THIRD}", Level.WARN)
-    assert AGENT in finding
+    findings = {finding.id: finding.level for finding in check_server_ports(context)}
+    assert findings == {f"H35.port-blocked {name}": level for name in servers}
+
+
+def test_the_supervisor_of_a_dead_server_replaces_no_other(lab):
+    inject(", ".join(f"port-closed: {{node: {n}, port: 9345}}" for n in (FIRST, SECOND)), lab)
+    lab.disconnect(THIRD)
+    assert Level.WARN not in {finding.level for finding in find_blocked(lab)}
 
 
 def test_health_limits_its_wait_for_a_blocked_port_and_says_what_it_left_out(lab, monkeypatch):

@@ -1,7 +1,8 @@
-"""A blocked port stops an etcd server or an agent that could not rejoin, and otherwise warns."""
+"""A blocked port stops a roll, except a supervisor's while another one stays open."""
 
 import pytest
 
+from rke2_acceptance.cluster.queries.findings import Level
 from rke2_acceptance.operations.roll_checks.disruption import check_ports
 from rke2_acceptance.procedures.rolls.events import EventType, RollKind
 from selftests.operations.health.harness import fault, reply
@@ -41,17 +42,25 @@ def test_a_blocked_port_of_etcd_stops_an_etcd_server(lab, blocked, port):
     assert not warnings
 
 
-def test_another_port_only_warns(lab):
+def test_one_supervisor_only_warns(lab):
     lab.apply(fault("port-closed", node=PEER, port=9345))
     failures, (warning,) = measure(lab)
     assert not failures
     assert "TCP 9345" in warning
 
 
-def test_a_node_without_etcd_may_go(lab):
+def test_a_port_of_etcd_stops_every_server_and_no_agent(lab):
     lab.apply(fault("port-closed", node=PEER, port=2380))
     for node in lab.cluster.nodes:
-        assert bool(measure(lab, node.name)[0]) is node.runs_etcd, node.name
+        assert bool(measure(lab, node.name)[0]) is (node in lab.cluster.control_planes), node.name
+
+
+def test_a_blocked_api_server_stops_servers_and_agents(lab):
+    first, second = lab.cluster.api_servers[:2]
+    lab.apply(fault("port-closed", node=second.name, port=6443))
+    for node in (first, lab.cluster.workers[0]):
+        (failure,), _ = measure(lab, node.name)
+        assert f"{second.name} listens on TCP 6443" in failure
 
 
 def close_supervisors(lab, *, but=0):
@@ -63,9 +72,25 @@ def close_supervisors(lab, *, but=0):
 
 def test_an_agent_that_reaches_no_supervisor_may_not_go(lab):
     agent = close_supervisors(lab)
-    (failure,), warnings = measure(lab, agent)
-    assert f"{agent} reaches RKE2's supervisor on no server" in failure
+    failures, warnings = measure(lab, agent)
+    assert [failure.where for failure in failures] == [agent] * len(lab.cluster.control_planes)
     assert not warnings
+
+
+def test_the_server_with_the_only_open_supervisor_may_not_go(lab):
+    close_supervisors(lab, but=1)
+    first, second = lab.cluster.control_planes[:2]
+    assert measure(lab, first.name)[0]
+    assert not measure(lab, second.name)[0]
+
+
+@pytest.mark.thorough
+def test_the_server_with_the_only_open_supervisor_may_not_be_replaced(lab):
+    close_supervisors(lab, but=1)
+    for server, level in zip(lab.cluster.control_planes, (Level.FAIL, Level.WARN), strict=False):
+        lab.create_roll(RollKind.REPLACE, nodes=[server.name])
+        findings = lab.build_context("before.health", None, LIMITS).check_health("H35")
+        assert {finding.level for finding in findings} == {level}
 
 
 def test_an_agent_that_reaches_one_supervisor_may_go(lab):

@@ -27,6 +27,9 @@ def pytest_configure():
     """Let the attestation of an unsupported gate satisfy its dependents in this run."""
     for gate_id in (*UNSUPPORTED_E_GATES, *UNSUPPORTED_D2_GATES):
         gates._BY_ID[gate_id] = replace(gates.get_gate(gate_id), attestable=True)
+    # If a built-in test is edited, the run has already made a copy of the table.
+    gates._extend.cache_clear()
+    gates.use_declarations(gates._IN_USE.declarations, pin=gates._IN_USE.is_pinned)
 
 
 def record(reports, cluster, names):

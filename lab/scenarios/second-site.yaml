@@ -146,6 +146,7 @@ faults:
 
   # The cluster has monitoring and its first applications. Nobody has logged in to Argo CD today.
   - gitops-child-application
+  - gitops-drift-check
   - gitops-login-expired
   - daemonset-pod-on-cp: rke-cp01
   - emptydir-pod: {node: rke-platform01, name: grafana, namespace: monitoring}

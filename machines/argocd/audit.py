@@ -121,4 +121,6 @@ def _get_content(item: Mapping[str, Any]) -> dict[str, Any]:
     metadata["annotations"] = {
         key: annotations[key] for key in annotations.keys() - _REFRESH_ANNOTATIONS
     }
-    return {**item, "metadata": metadata, "status": None, "operation": None}
+    # The status of this kind has no subresource and no controller, so only a sync can write it.
+    status = item.get("status") if item.get("kind") == "Database" else None
+    return {**item, "metadata": metadata, "status": status, "operation": None}

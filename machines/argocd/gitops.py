@@ -36,15 +36,13 @@ def add_metadata(item: Object, **metadata: object) -> Object:
     return {**item, "metadata": {**item["metadata"], **metadata}}
 
 
-def build_application(
-    name: str, path: str, namespace: str, options: Sequence[str] = (), **spec: object
-) -> Object:
-    """Return a self-healing Application with these sync options and further fields of its spec."""
+def build_application(name: str, path: str, namespace: str, options: Sequence[str] = ()) -> Object:
+    """Return a self-healing Application with these sync options."""
     policy = {
         "automated": {"prune": True, "selfHeal": True},
         "syncOptions": ["CreateNamespace=true", *options],
     }
-    spec |= {
+    spec = {
         "project": _PROJECT,
         "source": {"repoURL": repository.URL, "path": path, "targetRevision": "main"},
         "destination": {"server": _IN_CLUSTER, "namespace": namespace},
@@ -55,9 +53,9 @@ def build_application(
     )
 
 
-def apply_root(options: Sequence[str] = (), **spec: object) -> None:
-    """Apply the runbook's root Application, with these additions."""
-    apply(build_application(ROOT, ROOT_PATH, TARGET_NAMESPACE, options, **spec))
+def apply_root() -> None:
+    """Apply the runbook's root Application."""
+    apply(build_application(ROOT, ROOT_PATH, TARGET_NAMESPACE))
 
 
 def apply_project(*namespaces: str) -> None:

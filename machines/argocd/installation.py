@@ -62,7 +62,7 @@ def render_manifest() -> str:
     """Return the least that Argo CD needs to run, and the workloads that G.1 looks for."""
     account = {"kind": "ServiceAccount", "name": "argocd", "namespace": NAMESPACE}
     documents = [
-        *map(_build_definition, ("Application", "ApplicationSet", "AppProject")),
+        *map(build_definition, ("Application", "ApplicationSet", "AppProject")),
         _build_object("v1", "ConfigMap", "argocd-cm"),
         _build_object("v1", "ConfigMap", "argocd-rbac-cm"),
         _build_object("v1", "Secret", "argocd-secret"),
@@ -92,18 +92,18 @@ def _build_object(api_version: str, kind: str, name: str, **fields: object) -> d
     return {"apiVersion": api_version, "kind": kind, "metadata": metadata, **fields}
 
 
-def _build_definition(kind: str) -> dict[str, Any]:
+def build_definition(kind: str, group: str = "argoproj.io") -> dict[str, Any]:
     """Return a CRD that accepts any field."""
     plural = f"{kind.lower()}s"
     schema = {"openAPIV3Schema": {"type": "object", "x-kubernetes-preserve-unknown-fields": True}}
     spec = {
-        "group": "argoproj.io",
+        "group": group,
         "scope": "Namespaced",
         "names": {"kind": kind, "plural": plural},
         "versions": [{"name": "v1alpha1", "served": True, "storage": True, "schema": schema}],
     }
     return _build_object(
-        "apiextensions.k8s.io/v1", "CustomResourceDefinition", f"{plural}.argoproj.io", spec=spec
+        "apiextensions.k8s.io/v1", "CustomResourceDefinition", f"{plural}.{group}", spec=spec
     )
 
 

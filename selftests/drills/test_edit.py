@@ -55,10 +55,10 @@ class Cluster:
             return HttpResponse(request, self.patch_status, b'{"message":"modified"}', AT, 0.01)
         assert isinstance(request, KubeGet)
         if not self.exists:
-            status = {"reason": "NotFound", "details": {"name": "settings"}}
+            status = {"reason": "NotFound", "details": {"name": "drift-check"}}
             return HttpResponse(request, 404, json.dumps(status).encode(), AT, 0.01)
         metadata = {
-            "name": "settings",
+            "name": "drift-check",
             "namespace": "platform",
             "uid": self.uid,
             "resourceVersion": "9",

@@ -26,7 +26,7 @@ def reset_config_map(lab, *, heals):
     def put():
         world = lab.world
         world.gitops.self_heals = heals
-        gitops.add_tracked_configmap(world)
+        gitops.add_tracked_configmap(world, gitops.DRIFT_CHECK)
         status = {"sync": {"status": "Synced"}}
         world.objects.merge(
             "Application", gitops.NAMESPACE, gitops.ROOT_APPLICATION, {"status": status}
@@ -37,7 +37,7 @@ def reset_config_map(lab, *, heals):
 
 def data(lab):
     item = lab.inside(
-        lambda: lab.world.objects.peek("ConfigMap", gitops.TARGET_NAMESPACE, "settings")
+        lambda: lab.world.objects.peek("ConfigMap", gitops.TARGET_NAMESPACE, gitops.DRIFT_CHECK)
     )
     assert item is not None
     return item["data"]
@@ -47,7 +47,9 @@ def set_region(lab, value):
     """Change the value that the drill has edited, as another operator might."""
     patch = {"data": {"region": value}}
     lab.inside(
-        lambda: lab.world.objects.merge("ConfigMap", gitops.TARGET_NAMESPACE, "settings", patch)
+        lambda: lab.world.objects.merge(
+            "ConfigMap", gitops.TARGET_NAMESPACE, gitops.DRIFT_CHECK, patch
+        )
     )
 
 
@@ -77,7 +79,7 @@ def test_after_sigkill_the_next_run_reverts_the_edit_without_self_heal(tmp_path)
             assert next_run.status == 0, next_run.text
             assert data(lab) == DATA, killed_at
             assert (
-                f"G.9 of run {dead_run}: ConfigMap platform/settings was restored"
+                f"G.9 of run {dead_run}: ConfigMap platform/drift-check was restored"
                 in " ".join(next_run.text.split())
             ) is was_edited
             runners.verify()

@@ -38,11 +38,11 @@ def get_path(name):
 
 
 @contextmanager
-def serve_drill(directory, name, *, heal_timeout=60.0):
+def serve_drill(directory, name):
     """Provide the lab's objects, and a function that runs the drill in this process."""
     settings = LabSettings(directory, (load_scenario(get_path(name)),), 6, LabPhase.G)
     with serve_lab(settings) as (lab, path, loop):
-        cluster = with_limits(load_inventory(path), argocd_self_heal=heal_timeout)
+        cluster = with_limits(load_inventory(path), argocd_self_heal=60.0)
         client = InProcessClient(cluster, lab, loop)
 
         def run_drill():
@@ -79,28 +79,21 @@ def has_recreated(objects):
     return "argocd.argoproj.io/sync-options" not in annotations
 
 
-def is_stuck(objects):
-    sync = objects.peek("Application", "argocd", "web")["status"]["operationState"]
-    return "waiting for healthy state" in sync.get("message", "")
-
-
 @pytest.mark.parametrize(
     ("name", "is_harmed"),
     [
         ("hook-only-in-git", has_migrated),
         ("hook-and-leftover-come-first", has_pruned),
-        ("replicas-ignored-everywhere", has_scaled_down),
+        ("workload-beside-the-config-map", has_scaled_down),
         ("replaced-by-a-sync", has_recreated),
-        ("sync-waves", is_stuck),
     ],
 )
 def test_only_the_refusal_prevents_the_harm(tmp_path, monkeypatch, name, is_harmed):
-    hangs = is_harmed is is_stuck
-    with serve_drill(tmp_path, name, heal_timeout=2.0 if hangs else 60.0) as (objects, run_drill):
-        with pytest.raises(InconclusiveError, match="a full sync of Application"):
+    with serve_drill(tmp_path, name) as (objects, run_drill):
+        with pytest.raises(InconclusiveError, match="may heal with a full sync"):
             run_drill()
         assert not is_harmed(objects)
-        monkeypatch.setattr(full_sync, "list_risks", lambda *_: [])
+        monkeypatch.setattr(full_sync, "find_risk", lambda *_: "")
         # The result of a sync does not show an overwritten field.
         with nullcontext() if is_harmed is has_scaled_down else pytest.raises(CheckFailedError):
             run_drill()
@@ -109,7 +102,7 @@ def test_only_the_refusal_prevents_the_harm(tmp_path, monkeypatch, name, is_harm
 
 def test_a_commit_that_was_not_polled_is_found_and_then_checked(tmp_path):
     with serve_drill(tmp_path, "commit-not-yet-polled") as (objects, run_drill):
-        for reason in ("has found a new commit", "could run the hook"):
+        for reason in ("has found a new commit", "could also change `Job platform/db-migrate`"):
             with pytest.raises(InconclusiveError, match=reason):
                 run_drill()
         assert not has_migrated(objects)
@@ -123,9 +116,8 @@ def test_without_the_refresh_a_commit_that_was_not_polled_does_harm(tmp_path, mo
         assert has_migrated(objects)
 
 
-@pytest.mark.parametrize("name", ["self-heal-after-a-new-commit", "helm-test"])
-def test_a_first_workload_passes_twice_in_a_row_without_a_warning(tmp_path, name):
-    with serve_drill(tmp_path, name) as (objects, run_drill):
+def test_the_drill_passes_twice_in_a_row_beside_a_workload_without_a_warning(tmp_path):
+    with serve_drill(tmp_path, "self-heal-after-a-new-commit") as (objects, run_drill):
         for history in ("1 before, 2 after", "2 before, 3 after"):
             facts = run_drill()
             assert facts["healed by"]["history"] == history
@@ -152,12 +144,15 @@ def test_a_refusal_after_the_refresh_keeps_an_earlier_pass_and_advises_the_drill
 
 
 def test_a_heal_that_pruned_fails_until_the_printed_command_accepts_it(tmp_path):
-    row = {"kind": "ConfigMap", "namespace": "platform", "name": "settings", "status": "Synced"}
+    row = {"kind": "ConfigMap", "namespace": "platform", "name": "drift-check", "status": "Synced"}
     leftover = row | {"kind": "Secret", "name": "old", "requiresPruning": True}
-    root = {"kind": "Application", "namespace": "argocd", "name": "root"}
-    root["merge"] = {"status": {"resources": [row, leftover]}}
-    trigger = {"when": "PATCH /api/v1/namespaces/platform/configmaps/settings", "objects": [root]}
-    scenario = {"name": "a Secret leaves Git during the drill", "faults": ["gitops-manages"]}
+    owner = {"kind": "Application", "namespace": "argocd", "name": "drift-check"}
+    owner["merge"] = {"status": {"resources": [row, leftover]}}
+    trigger = {
+        "when": "PATCH /api/v1/namespaces/platform/configmaps/drift-check",
+        "objects": [owner],
+    }
+    scenario = {"name": "a Secret leaves Git during the drill", "faults": ["gitops-drift-check"]}
     path = tmp_path / "scenario.yaml"
     path.write_text(json.dumps(scenario | {"phase": "g", "triggers": [trigger]}))
     prepare(tmp_path)
@@ -173,33 +168,32 @@ def test_a_heal_that_pruned_fails_until_the_printed_command_accepts_it(tmp_path)
 @pytest.mark.parametrize("can_render", [True, False])
 def test_no_value_of_a_manifest_is_printed_or_stored(tmp_path, can_render):
     planted = Planted(tmp_path)
-    variable = {"name": "GREETING", "value": planted.plant("a variable", "{}")}
+    data = {"greeting": planted.plant("a ConfigMap's value", "{}")}
     value = planted.plant("Helm's values", "{}")
-    container = {"name": "main", "env": [variable], "args": [value]}
     helm = {"valuesObject": {"motto": value}, "parameters": [{"name": "motto", "value": value}]}
     error = f"rpc error: code = Unknown desc = `helm template . --set motto={value}` failed"
     failure = {
         "host": "wetopi-ops01",
-        "command": "argocd app manifests web --revision",
+        "command": "argocd app manifests drift-check --revision",
         "stderr": json.dumps({"level": "fatal", "msg": error}),
         "rc": 20,
     }
     scenario = {
         "name": "secrets in manifests",
         "phase": "g",
-        "faults": ["gitops-child-application", "gitops-workload"],
+        "faults": ["gitops-drift-check"],
         "replies": [] if can_render else [failure],
         "objects": [
             {
-                "kind": "Deployment",
+                "kind": "ConfigMap",
                 "namespace": "platform",
-                "name": "web",
-                "merge": {"spec": {"template": {"spec": {"containers": [container]}}}},
+                "name": "drift-check",
+                "merge": {"metadata": {"annotations": data}},
             },
             {
                 "kind": "Application",
                 "namespace": "argocd",
-                "name": "web",
+                "name": "drift-check",
                 "merge": {"spec": {"source": {"helm": helm}}},
             },
         ],
@@ -210,5 +204,5 @@ def test_no_value_of_a_manifest_is_printed_or_stored(tmp_path, can_render):
     ended = planted.run(*DRILL, "-vv", f"--scenario={path}")
     assert ended.status == (0 if can_render else 1), ended.screen
     assert can_render or "the manifests in Git cannot be rendered" in ended.text
-    assert "app manifests web --source=live" in json.dumps(log_lines(planted.reports))
+    assert "app manifests drift-check --revision" in json.dumps(log_lines(planted.reports))
     assert planted.found(ended) == []

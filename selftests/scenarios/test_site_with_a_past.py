@@ -2,13 +2,18 @@
 
 import json
 import re
+from pathlib import PurePosixPath
 
 import pytest
+import yaml
 
+from machines.argocd import manual
+from rke2_acceptance.cluster.queries.context import WARNINGS
+from rke2_acceptance.lab.components.argocd.gitops import INVENTORY_VALUES
 from rke2_acceptance.lab.components.ceph.storage import CEPH_FSID
 from rke2_acceptance.procedures.gates import Phase
 from selftests.advice.commands import status as read_status
-from selftests.passed import pass_all_before
+from selftests.passed import pass_all_before, pass_also
 from selftests.session.suite import begin, log_lines, suite, verdicts
 
 pytestmark = pytest.mark.thorough
@@ -64,6 +69,48 @@ def test_the_pods_of_deployments_have_a_past_too(tmp_path):
     )
 
     assert "1 of 1 check PASS" in run_on_site(tmp_path / "reports", str(check)).text
+
+
+def build_synced_row(item):
+    """Return the entry with which Argo CD lists an object that it has applied."""
+    group, _, version = item["apiVersion"].rpartition("/")
+    row = {"group": group, "version": version, "kind": item["kind"], "status": "Synced"}
+    return row | item["metadata"]
+
+
+def test_the_drift_drill_passes_with_the_two_files_of_the_manual(tmp_path):
+    (application_path, application), (config_map_path, config_map) = (
+        (PurePosixPath(path), yaml.safe_load(text)) for path, text in manual.read_files().items()
+    )
+    assert str(application_path.parent) == INVENTORY_VALUES["argocd_path"]
+    assert str(config_map_path.parent) == application["spec"]["source"]["path"]
+    assert application["spec"]["source"]["repoURL"] == INVENTORY_VALUES["infrastructure_repository"]
+    # The lab does not sync new files, so the scenario has the result of their first sync.
+    application["status"] = {
+        "sync": {"status": "Synced", "revision": "c0ffee1"},
+        "health": {"status": "Healthy"},
+        "resources": [build_synced_row(config_map)],
+    }
+    root = {"kind": "Application", "namespace": "argocd", "name": "root"}
+    objects = [
+        *(
+            {"kind": item["kind"], **item["metadata"], "merge": item}
+            for item in (config_map, application)
+        ),
+        root | {"merge": {"status": {"resources": [build_synced_row(application)]}}},
+    ]
+    scenario = tmp_path / "committed.yaml"
+    scenario.write_text(json.dumps({"name": "committed", "healthy": True, "objects": objects}))
+    reports = pass_also(pass_all_before(tmp_path / "reports", Phase.G), "G.4", "G.7")
+
+    run_on_site(reports, "--gate=G.6,G.9", "--authorize=lead", extra=[f"--scenario={scenario}"])
+
+    (record,) = (
+        line for line in log_lines(reports) if line["kind"] == "gate" and line["gate"] == "G.9"
+    )
+    assert record["verdict"] == "PASS"
+    assert "which Application drift-check manages" in record["facts"]["observed"]
+    assert WARNINGS not in record["facts"]
 
 
 @pytest.mark.extended

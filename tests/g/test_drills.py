@@ -31,9 +31,9 @@ def test_drift_is_seen_and_healed(
 
     STOP: drift is not detected, or not healed within the reconcile interval.
     """
-    DriftDrill(drill_context, record).run(defer)
+    application = DriftDrill(drill_context, record).run(defer)
     record(
         "observed",
-        "The drill edited an object that Git manages. Argo CD detected the drift and reverted "
-        "the edit.",
+        f"The drill edited the ConfigMap drift-check, which {application} manages. Argo CD "
+        "detected the drift and reverted the edit.",
     )

@@ -2,6 +2,7 @@ name: the first workload is a child Application, and a commit whose sync failed 
 phase: g
 faults:
   - gitops-child-application:
+  - gitops-drift-check:
 objects:
   - kind: Application
     namespace: argocd

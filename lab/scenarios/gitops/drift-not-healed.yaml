@@ -2,5 +2,5 @@ name: drift is detected but not healed
 phase: g
 expect: {G.9: FAIL}
 faults:
-  - gitops-manages:
+  - gitops-drift-check:
   - gitops-drift: not-healed

@@ -2,5 +2,5 @@ name: a manual change is never detected as drift
 phase: g
 expect: {G.9: FAIL}
 faults:
-  - gitops-manages:
+  - gitops-drift-check:
   - gitops-drift: ignored

@@ -2,5 +2,5 @@ name: drift is healed, but no Argo CD operation records it
 phase: g
 expect: {G.9: FAIL}
 faults:
-  - gitops-manages:
+  - gitops-drift-check:
   - gitops-drift: not-told

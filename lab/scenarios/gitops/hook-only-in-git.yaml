@@ -2,5 +2,5 @@ name: the newest commit adds a migration hook, which no status shows
 phase: g
 expect: {G.9: UNKNOWN}
 faults:
-  - gitops-child-application:
+  - gitops-drift-check:
   - gitops-hook:

@@ -1,7 +1,7 @@
-name: the one ConfigMap that Git manages is immutable
+name: the ConfigMap drift-check is immutable
 phase: g
 expect: {G.9: UNKNOWN}
 faults:
-  - gitops-manages:
+  - gitops-drift-check:
 objects:
-  - {kind: ConfigMap, namespace: platform, name: settings, merge: {immutable: true}}
+  - {kind: ConfigMap, namespace: platform, name: drift-check, merge: {immutable: true}}

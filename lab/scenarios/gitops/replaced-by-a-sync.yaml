@@ -2,7 +2,7 @@ name: only the live Deployment has the annotation that makes a sync delete and c
 phase: g
 expect: {G.9: UNKNOWN}
 faults:
-  - gitops-manages:
+  - gitops-drift-check:
   - gitops-workload:
 objects:
   - kind: Deployment

@@ -1,6 +1,7 @@
-name: the root Application has a Deployment, a Service and a ConfigMap, and a commit since its last sync
+name: the root Application has a workload beside the drift check, and a commit since its last sync
 phase: g
 faults:
   - gitops-manages:
   - gitops-workload:
+  - gitops-drift-check:
   - gitops-new-commit:

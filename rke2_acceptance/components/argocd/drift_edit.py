@@ -35,6 +35,7 @@ if TYPE_CHECKING:
 
     from rke2_acceptance.drills.context import DrillContext
 
+CONFIG_MAP_NAME: Final = "drift-check"
 EDIT_STEP: Final = "edit what Git manages"
 REVERT_STEP: Final = "restore what Git manages"
 _APPENDED_TEXT: Final = "\n"
@@ -57,7 +58,7 @@ class ConfigMap(configuration.ConfigMapWithOwners, frozen=True):
     def placeholder(cls, value: str = "") -> ConfigMap:
         """Return a placeholder ConfigMap for `--plan`."""
         metadata = configuration.MetadataWithOwners(
-            name=make_placeholder("configmap"),
+            name=CONFIG_MAP_NAME,
             namespace=make_placeholder("namespace"),
             uid=make_placeholder("uid"),
             resource_version=make_placeholder("version"),

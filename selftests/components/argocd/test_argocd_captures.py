@@ -24,7 +24,6 @@ from rke2_acceptance.components.argocd.cli import (
     find_fatal_message,
     quote_error,
 )
-from rke2_acceptance.components.argocd.drift_target import list_drift_candidates
 from rke2_acceptance.components.argocd.repository import check_repository_connected
 from rke2_acceptance.records.applylog.redaction.redact import redact
 from selftests.components.argocd.test_application import CLOCK, CLUSTER, NOW, URL
@@ -106,22 +105,11 @@ def test_the_first_sync_of_an_empty_path_is_recorded_as_trivial():
 
 
 @pytest.mark.parametrize(
-    ("title", "name"),
-    [
-        ("a hook ConfigMap", "settings"),
-        ("a ConfigMap that left Git, with IgnoreExtraneous and Prune=false", "app-config-9f8e"),
-    ],
-)
-def test_the_drill_edits_only_what_argo_cd_heals(title, name):
-    assert list_drift_candidates(application(title), CLUSTER)[0].name == name
-
-
-@pytest.mark.parametrize(
     ("before", "after"),
     [("empty path, after a sync by hand", "after a self-heal"), ("after a self-heal", FULL_SYNC)],
 )
 def test_a_self_heal_between_two_polls_proves_the_drill(before, after):
-    drill = make_tracker(application(before))
+    drill = make_tracker(application(before), "settings")
     assert drill.check_healed(application(after), RESTORED) == ()
     assert drill.saw_out_of_sync
 

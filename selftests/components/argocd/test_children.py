@@ -1,13 +1,14 @@
-"""Tests of the warnings about the Applications below the root (G.6 and G.9)."""
+"""Tests of the findings about the Applications below the root (G.6 and G.9)."""
 
 from unittest.mock import Mock
 
 import pytest
 
+from rke2_acceptance.cluster.queries.findings import Level, get_level
 from rke2_acceptance.cluster.queries.json_models import convert_json
 from rke2_acceptance.cluster.queries.kube.argocd import ApplicationSetObject
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
-from rke2_acceptance.components.argocd.children import iterate_children, list_child_warnings
+from rke2_acceptance.components.argocd.children import check_children, iterate_children
 from selftests.components.argocd.test_application import CLUSTER, ERROR, LAST_SYNC, application
 
 DEGRADED = {"status.health.status": "Degraded"}
@@ -20,7 +21,7 @@ def parent_of(name, kind="Application"):
     return {"status.resources": [row]}
 
 
-def list_warnings(**children):
+def list_findings(**children):
     def read(_namespace, name):
         if isinstance(children[name], Exception):
             raise children[name]
@@ -29,7 +30,7 @@ def list_warnings(**children):
     argocd = Mock(
         cluster=CLUSTER, child_application=Mock(refresh=read), application_set=Mock(refresh=read)
     )
-    return list_child_warnings(iterate_children(argocd, application(parent_of("web"))))
+    return check_children(iterate_children(argocd, application(parent_of("web"))))
 
 
 @pytest.mark.parametrize(
@@ -45,8 +46,8 @@ def list_warnings(**children):
         (InconclusiveError("forbidden"), "was not checked: `forbidden`"),
     ],
 )
-def test_a_faulty_child_gets_one_warning(web, problem):
-    (warning,) = list_warnings(web=web)
+def test_a_faulty_child_gets_one_finding(web, problem):
+    (warning,) = list_findings(web=web)
     assert "Application argocd/web" in warning.observed
     assert problem in warning.observed
 
@@ -62,20 +63,51 @@ def test_a_faulty_child_gets_one_warning(web, problem):
     ],
 )
 def test_a_healthy_or_starting_child_gets_no_warning(changes):
-    assert list_warnings(web=application(changes)) == []
+    assert list_findings(web=application(changes)) == []
+
+
+@pytest.mark.parametrize(
+    ("web", "level"),
+    [
+        (application(DEGRADED), Level.FAIL),
+        (application(DEGRADED, SYNCING), Level.FAIL),
+        (application(ERROR), Level.FAIL),
+        (application(NOT_APPLIED), Level.WARN),
+        (application({f"{LAST_SYNC}.phase": "Failed"}), Level.WARN),
+        (None, Level.WARN),
+        (InconclusiveError("forbidden"), Level.WARN),
+    ],
+)
+def test_only_a_child_that_is_degraded_or_has_an_error_fails(web, level):
+    assert [get_level(finding) for finding in list_findings(web=web)] == [level]
+
+
+def test_an_accepted_child_may_get_a_commit_but_no_further_fault():
+    def get_identity(*changes):
+        (finding,) = list_findings(web=application(*changes))
+        return set(finding.identity)
+
+    assert get_identity(DEGRADED, {"status.sync.status": "OutOfSync"}) == get_identity(DEGRADED)
+    assert get_identity(DEGRADED, ERROR) > get_identity(DEGRADED)
+    assert not get_identity(DEGRADED) <= get_identity(ERROR)
+
+
+def test_only_a_child_that_is_not_degraded_may_share_the_card_of_the_repository():
+    assert list_findings(web=application(ERROR))[0].symptom_of
+    assert not list_findings(web=application(ERROR, DEGRADED))[0].symptom_of
 
 
 def test_a_grandchild_is_checked_unless_it_is_in_another_cluster():
     shop = application(DEGRADED, parent_of("web"))
-    (warning,) = list_warnings(web=application(parent_of("shop")), shop=shop)
+    (warning,) = list_findings(web=application(parent_of("shop")), shop=shop)
     assert "argocd/shop" in warning
     remote = application(parent_of("shop"), {"spec.destination": {"name": "staging"}})
-    assert list_warnings(web=remote, shop=shop) == []
+    assert list_findings(web=remote, shop=shop) == []
 
 
 def test_the_advice_for_a_child_is_the_command_that_shows_its_unhealthy_object():
-    (degraded,) = list_warnings(web=application(DEGRADED))
-    (not_compared,) = list_warnings(web=application(ERROR))
+    (degraded,) = list_findings(web=application(DEGRADED))
+    (not_compared,) = list_findings(web=application(ERROR))
     assert "argocd app get web --port-forward" in degraded.hint
     assert "argocd app get web --port-forward" in not_compared.hint
 
@@ -98,6 +130,6 @@ def application_set(*names, **status):
 )
 def test_the_applications_of_an_application_set_are_children(apps, problems):
     web = application(parent_of("apps", "ApplicationSet"))
-    warnings = list_warnings(web=web, apps=apps, shop=application(DEGRADED))
+    warnings = list_findings(web=web, apps=apps, shop=application(DEGRADED))
     for problem, warning in zip(problems, warnings, strict=True):
         assert problem in warning.observed

@@ -1,13 +1,11 @@
 """Tests of which object the drift drill edits, and when it counts as healed (G.9)."""
 
 from contextlib import nullcontext
-from dataclasses import replace
-from itertools import product
 
 import pytest
 
 from rke2_acceptance.cluster.queries.json_models import convert_json
-from rke2_acceptance.cluster.queries.kube.argocd import ApplicationStatus, ManagedResource
+from rke2_acceptance.cluster.queries.kube.argocd import ManagedResource
 from rke2_acceptance.cluster.queries.results import Unknown
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.components.argocd.drift import (
@@ -17,7 +15,6 @@ from rke2_acceptance.components.argocd.drift import (
 from rke2_acceptance.components.argocd.drift_edit import ConfigMap, ConfigMapEdit
 from rke2_acceptance.components.argocd.drift_target import (
     get_uneditable_reason,
-    list_drift_candidates,
 )
 from selftests.components.argocd.test_application import (
     CLOCK,
@@ -33,18 +30,18 @@ from selftests.components.argocd.test_application import (
 
 
 def config_map(data=None, immutable=False, **metadata):
-    defaults = {"namespace": "platform", "name": "settings", "uid": "u", "resourceVersion": "7"}
+    defaults = {"namespace": "platform", "name": "drift-check", "uid": "u", "resourceVersion": "7"}
     item = {"kind": "ConfigMap", "metadata": defaults | {"labels": {"a": "b"}} | metadata}
     data = {"region": "gra"} if data is None else data
     return convert_json(item | {"data": data, "immutable": immutable}, ConfigMap)
 
 
-ROW = {"version": "v1", "kind": "ConfigMap", "namespace": "platform", "name": "settings"}
-OTHERS = ({"namespace": "default"}, {"name": "settings2"}, {"kind": "Secret"}, {"group": "apps"})
+ROW = {"version": "v1", "kind": "ConfigMap", "namespace": "platform", "name": "drift-check"}
+OTHERS = ({"namespace": "default"}, {"name": "drift-check2"}, {"kind": "Secret"}, {"group": "apps"})
 EDITED, RESTORED = config_map({"region": "gra\n"}), config_map(resourceVersion="9")
 AUTOMATED = {"initiatedBy": {"automated": True}}
 HEALING = SYNC | {"startedAt": at(5), "finishedAt": at(5), "operation": AUTOMATED}
-UNCHANGED = {"resources": [ROW | {"message": "configmap/settings unchanged"}]}
+UNCHANGED = {"resources": [ROW | {"message": "configmap/drift-check unchanged"}]}
 HEALING["syncResult"] = {"resources": [ROW]}
 
 
@@ -60,8 +57,10 @@ def healed(**changes):
 BEFORE, OUT_OF_SYNC = managing(), managing(sync="OutOfSync")
 
 
-def make_tracker(before=BEFORE):
-    return SelfHealTracker(before, config_map(), convert_json(ROW, ManagedResource))
+def make_tracker(before=BEFORE, name="drift-check"):
+    return SelfHealTracker(
+        before, config_map(), convert_json(ROW | {"name": name}, ManagedResource)
+    )
 
 
 @pytest.mark.parametrize(
@@ -144,32 +143,6 @@ def test_the_drill_is_deferred_only_for_a_healthy_empty_application():
             get_deferral_reason(application(changes), CLUSTER, CLOCK)
 
 
-def test_nothing_but_a_config_map_of_the_platform_is_ever_changed():
-    kinds = ["ConfigMap", "Deployment", "Namespace", "Secret", "StatefulSet"]
-    kinds += ["CustomResourceDefinition", "PersistentVolume", "PersistentVolumeClaim"]
-    namespaces = ["platform", "argocd", "kube-system", "kube-public", "cilium-secrets", ""]
-    combinations = product(
-        ["", "apps"], ["v1"], kinds, namespaces, ["settings", "kube-root-ca.crt"]
-    )
-    rows = [ManagedResource(*fields, sync="Synced") for fields in combinations]
-    assert list_drift_candidates(
-        replace(BEFORE, status=ApplicationStatus(resources=rows)), CLUSTER
-    ) == (rows[0],)
-    assert not list_drift_candidates(
-        replace(BEFORE, status=ApplicationStatus(resources=rows[1:])), CLUSTER
-    )
-
-
-@pytest.mark.parametrize(
-    "changes",
-    [{"hook": True}, {"requiresPruning": True}, {"status": "OutOfSync"}, {"status": ""}],
-)
-def test_a_config_map_that_argo_cd_does_not_heal_is_not_chosen(changes):
-    rows = [ROW | {"name": "first", "status": "Synced"} | changes, ROW | {"status": "Synced"}]
-    chosen = list_drift_candidates(application({"status.resources": rows}), CLUSTER)
-    assert [row.name for row in chosen] == ["settings"]
-
-
 def test_a_key_that_a_controller_added_is_not_edited():
     applied = {"kubectl.kubernetes.io/last-applied-configuration": '{"data": {"region": "gra"}}'}
     assert (
@@ -199,6 +172,13 @@ def owning(manager, *keys):
 def test_the_keys_from_git_are_those_that_argo_cd_owns(managers, keys):
     item = config_map({"ca.crt": "x", "region": "gra"}, managedFields=managers)
     assert list(item.data_from_git) == keys
+
+
+def test_a_heal_may_replace_the_config_map_itself():
+    tracker = make_tracker()
+    result = {"resources": [ROW | {"message": "configmap/drift-check replaced"}]}
+    assert tracker.check_healed(healed(syncResult=result), config_map(uid="v")) == ()
+    assert not tracker.side_effects
 
 
 def test_the_drift_is_mentioned_once():

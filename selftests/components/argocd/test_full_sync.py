@@ -4,151 +4,60 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from rke2_acceptance.cluster.queries.kube.argocd import IgnoredDifference
+from rke2_acceptance.cluster.queries.kube.argocd import ManagedResource
 from rke2_acceptance.cluster.queries.results import ParseError
 from rke2_acceptance.components.argocd.application import parse_application
 from rke2_acceptance.components.argocd.application_manifests import parse_manifests
-from rke2_acceptance.components.argocd.full_sync import list_risks, list_side_effects
-from rke2_acceptance.components.argocd.ignored_differences import parse_ignored_differences
+from rke2_acceptance.components.argocd.full_sync import find_risk, list_side_effects
 from selftests.components.argocd.test_application import application
 from selftests.components.captured import find_captures
 
 HEALS = "argocd-3.4.7-heals.out"
 MANIFESTS = "argocd-3.4.7-manifests.out"
 WEB = {"group": "apps", "kind": "Deployment", "namespace": "platform", "name": "web"}
-REPLICAS = "jsonPointers:\n- /spec/replicas\n"
-RULE_KEY = "resource.customizations.ignoreDifferences"
-UNHEALTHY = {"status.health.status": "Progressing"}
-OPTIONS = "spec.syncPolicy.syncOptions"
-SETTINGS = {"kind": "ConfigMap", "namespace": "platform", "name": "settings"}
-NAMESPACE = {"kind": "Namespace", "name": "platform"}
-MINIMAL = {"status.resources": [NAMESPACE, SETTINGS]}
-SERVER_SIDE = {OPTIONS: ["ServerSideApply=true"]}
-HARMLESS_OPTIONS = [
-    *("CreateNamespace=true", "PruneLast=true", "Prune=confirm", "Delete=false", "Validate=false"),
-    *("PrunePropagationPolicy=foreground", "ApplyOutOfSyncOnly=true", "ServerSideApply=false"),
-    *("SkipDryRunOnMissingResource=true", "FailOnSharedResource=true", "Replace=false"),
-]
-
-
-def list_status_risks(changes, settings):
-    app = application({"status.resources": [WEB]}, changes)
-    return list_risks(app, None if settings is None else parse_ignored_differences(settings))
+ROW = {"kind": "ConfigMap", "namespace": "platform", "name": "drift-check"}
+TARGET = ManagedResource(**ROW)
+SETTINGS = ManagedResource(kind="ConfigMap", namespace="platform", name="settings")
+MANIFEST = "kind: ConfigMap\nmetadata: {name: drift-check}\n"
 
 
 @pytest.mark.parametrize(
-    ("changes", "settings", "risk"),
+    ("others", "risk"),
     [
-        ({OPTIONS: ["Replace=true"]}, {}, "could replace any of its objects (Replace=true)"),
-        (SERVER_SIDE, {}, "(ServerSideApply=true)"),
-        ({OPTIONS: ["RespectIgnoreDifferences=true"]}, {}, "(RespectIgnoreDifferences=true)"),
-        ({OPTIONS: ["Validate=false", "Unheard=false"]}, {}, "(Unheard=false)"),
-        ({OPTIONS: ["Prune=false\nReplace=true"]}, {}, "(Prune=false\\nReplace=true)"),
-        (MINIMAL | {OPTIONS: ["Replace=true"]}, {}, "(Replace=true)"),
-        (MINIMAL, {f"{RULE_KEY}.Namespace": REPLICAS}, "`Namespace platform`"),
-        (SERVER_SIDE | {"status.resources": [SETTINGS, SETTINGS | {"name": "b"}]}, {}, "Server"),
-        (SERVER_SIDE | {"status.resources": [SETTINGS, NAMESPACE | {"group": "x"}]}, {}, "Server"),
-        ({"spec.syncPolicy.managedNamespaceMetadata": {}}, {}, "would reset the labels"),
-        ({"status.resources": [WEB | {"syncWave": -1}]}, {}, "could hang"),
-        ({"spec.ignoreDifferences": [{"group": "*", "kind": "*"}]}, {}, "in the Application"),
-        ({"spec.ignoreDifferences": [{"group": "apps", "kind": "{Job,Deployment}"}]}, {}, "web"),
-        ({}, {f"{RULE_KEY}.apps_Deployment": REPLICAS}, "in argocd-cm"),
-        ({}, {f"{RULE_KEY}.all": "managedFieldsManagers: [keda]"}, "in argocd-cm"),
-        (
-            {},
-            {"resource.customizations": "apps/*:\n  ignoreDifferences: 'jsonPointers: [/spec]'"},
-            "in argocd-cm",
-        ),
-        (MINIMAL | {"spec.ignoreDifferences": [SETTINGS | {"jsonPointers": ["/data"]}]}, {}, "in"),
-        (MINIMAL, {f"{RULE_KEY}.ConfigMap": "jqPathExpressions: [.metadata.labels]"}, "settings"),
-        ({}, None, "argocd-cm was not checked"),
+        ([WEB], "could also change `Deployment platform/web`"),
+        ([{"kind": "Namespace", "name": "platform"}], "could also change `Namespace platform`"),
+        ([ROW | {"name": "old", "requiresPruning": True}, WEB], "platform/old` and 1 more"),
+        ([ROW | {"namespace": "shop"}], "`ConfigMap shop/drift-check`"),
+        ([ROW | {"group": "example.org"}], "could also change"),
     ],
 )
-def test_a_risk_in_the_status_or_the_settings_is_found(changes, settings, risk):
-    (found,) = list_status_risks(changes, settings)
-    assert risk in found
+def test_any_other_object_in_the_status_is_a_risk(others, risk):
+    assert risk in find_risk(application({"status.resources": [*others, ROW]}), TARGET)
 
 
 @pytest.mark.parametrize(
-    ("changes", "settings"),
+    ("text", "risk"),
     [
-        ({"status.resources": [NAMESPACE | {"syncWave": -1}, SETTINGS | {"syncWave": 1}]}, {}),
-        (MINIMAL | SERVER_SIDE, {}),
-        ({OPTIONS: HARMLESS_OPTIONS}, {}),
-        (UNHEALTHY, {}),
-        ({"status.resources": [WEB | {"group": "batch", "kind": "Job"}]}, {}),
-        ({"spec.ignoreDifferences": [WEB | {"name": "shop"}, WEB | {"group": ""}]}, {}),
-        ({"status.resources": [WEB | {"group": "", "kind": "ConfigMap"}]}, None),
-        ({}, {f"{RULE_KEY}.apps_StatefulSet": REPLICAS, f"{RULE_KEY}.Deployment": REPLICAS}),
-        ({}, {f"{RULE_KEY}.all": "jsonPointers: []", f"{RULE_KEY}.apps_Deployment": ""}),
-        ({}, {"resource.customizations.ignoreResourceUpdates.all": "jsonPointers: [/status]"}),
-        ({}, {"resource.customizations": "apps/Deployment:\n  health.lua: return {}"}),
+        (f"{MANIFEST}---\nkind: Job\nmetadata: {{generateName: migrate-}}", "`Job migrate-`"),
+        (f"{MANIFEST}---\n{MANIFEST}", "`ConfigMap drift-check`"),
+        (MANIFEST.replace("drift-check", "other"), "`ConfigMap other`"),
     ],
 )
-def test_the_nearest_sound_application_has_no_risk(changes, settings):
-    assert list_status_risks(changes, settings) == []
-
-
-@pytest.mark.parametrize("text", ["made-up: [", "- made-up"])
-def test_a_rule_that_cannot_be_read_is_an_error(text):
-    with pytest.raises(ParseError) as raised:
-        parse_ignored_differences({f"{RULE_KEY}.all": text})
-    assert "made-up" not in str(raised.value)
-
-
-def test_the_group_of_a_rule_may_have_dots():
-    settings = {f"{RULE_KEY}.networking.k8s.io_Ingress": "jsonPointers: [/spec]"}
-    rule = IgnoredDifference("networking.k8s.io", "Ingress")
-    assert parse_ignored_differences(settings) == (rule,)
-
-
-def list_annotation_risks(annotation, *changes):
-    text = f"kind: Job\nmetadata:\n  generateName: migrate-\n  annotations:\n    {annotation}\n"
-    return list_risks(application(*changes), (), parse_manifests(f"{text}---\n{text}"))
-
-
-@pytest.mark.parametrize(
-    ("annotation", "risk"),
-    [
-        ("argocd.argoproj.io/hook: PostSync", "could run the hook `Job platform/migrate-`"),
-        ("helm.sh/hook: test, post-upgrade", "could run the hook"),
-        ("helm.sh/hook: post-install", "could run the hook"),
-        ("argocd.argoproj.io/sync-options: Prune=false, Replace=true", "(Replace=true)"),
-        ("argocd.argoproj.io/sync-options: Force=true", "(Force=true)"),
-        ("argocd.argoproj.io/sync-options: ServerSideApply=true", "(ServerSideApply=true)"),
-        ("argocd.argoproj.io/sync-options: Unheard=true", "(Unheard=true)"),
-        ("argocd.argoproj.io/sync-wave: '1'", "could hang"),
-    ],
-)
-def test_a_risky_annotation_is_reported_once(annotation, risk):
-    (found,) = list_annotation_risks(annotation)
-    assert risk in found
-
-
-@pytest.mark.parametrize(
-    "annotation",
-    [
-        "helm.sh/hook: test,pre-delete,post-rollback,crd-install",
-        "argocd.argoproj.io/hook-delete-policy: HookSucceeded",
-        "argocd.argoproj.io/sync-options: Replace=false, Prune=false",
-        "argocd.argoproj.io/sync-wave: '0'",
-        "note: |\n      ---\n      argocd.argoproj.io/hook: PreSync",
-    ],
-)
-def test_other_annotations_are_harmless(annotation):
-    assert list_annotation_risks(annotation) == []
-
-
-@pytest.mark.parametrize("annotation", ["sync-wave: '1'", "sync-options: ServerSideApply=true"])
-def test_a_lone_config_map_may_have_a_wave_and_be_applied_on_the_server(annotation):
-    assert list_annotation_risks(f"argocd.argoproj.io/{annotation}", MINIMAL) == []
-
-
-def test_only_the_annotations_of_the_object_itself_count():
-    text = (
-        "kind: Deployment\nspec: {template: {metadata: {annotations: {helm.sh/hook: pre-install}}}}"
+def test_any_other_object_in_git_is_a_risk(text, risk):
+    assert risk in find_risk(
+        application({"status.resources": [ROW]}), TARGET, parse_manifests(text)
     )
-    assert [manifest.annotations for manifest in parse_manifests(text)] == [{}]
+
+
+@pytest.mark.parametrize("option", ["CreateNamespace=true", "ServerSideApply=true", "Replace=true"])
+def test_the_config_map_alone_is_no_risk_with_any_sync_option(option):
+    app = application({"status.resources": [ROW], "spec.syncPolicy.syncOptions": [option]})
+    assert find_risk(app, TARGET, parse_manifests(MANIFEST)) == ""
+
+
+def test_even_empty_metadata_of_the_namespace_is_a_risk():
+    app = application({"status.resources": [ROW], "spec.syncPolicy.managedNamespaceMetadata": {}})
+    assert "would reset the labels" in find_risk(app, TARGET)
 
 
 def test_missing_objects_and_the_schema_of_a_large_crd_are_skipped():
@@ -156,7 +65,7 @@ def test_missing_objects_and_the_schema_of_a_large_crd_are_skipped():
     schema = "".join(f"  field{index}:\n    enum: [=, 2027-13-45]\n" for index in range(5000))
     text = f"---\nnull\n\n---\nspec:\n{schema}kind: CustomResourceDefinition\n---\nnull\n\n"
     (manifest,) = parse_manifests(text)
-    assert manifest.resource.kind == "CustomResourceDefinition"
+    assert manifest.kind == "CustomResourceDefinition"
 
 
 @pytest.mark.parametrize(
@@ -185,7 +94,7 @@ def test_any_text_gives_manifests_or_a_parse_error(text):
         manifests = parse_manifests(text)
     except ParseError:
         return
-    assert all(manifest.resource.kind for manifest in manifests)
+    assert all(manifest.kind for manifest in manifests)
 
 
 def test_every_real_manifest_is_parsed_and_no_value_is_kept():
@@ -199,7 +108,7 @@ def test_a_real_heal_has_side_effects_only_if_it_did_harm():
     effects = {}
     for capture in find_captures(HEALS, "after the edit"):
         app = parse_application(capture.stdout)
-        if found := list_side_effects(app.operation):
+        if found := list_side_effects(app.operation, SETTINGS):
             effects[capture.command.partition("# ")[2].partition(",")[0]] = found
     # The result does not show that `ignore-system-wide` has scaled its Deployment.
     assert effects == {
@@ -215,4 +124,4 @@ def test_a_real_heal_has_side_effects_only_if_it_did_harm():
 def test_a_created_object_is_a_side_effect():
     (capture,) = find_captures(HEALS, "# plain-root: ")
     sync = parse_application(capture.stdout).operation
-    assert list_side_effects(sync) == ["created `ConfigMap platform/settings`"]
+    assert list_side_effects(sync, TARGET) == ["created `ConfigMap platform/settings`"]

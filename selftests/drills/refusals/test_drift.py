@@ -14,7 +14,7 @@ from rke2_acceptance.components.argocd.drift import DriftDrill
 from rke2_acceptance.drills.locks import DrillRefusedError, StopRequestedError
 from rke2_acceptance.drills.recovery import UndoFailedError
 from selftests.components.argocd.test_application import CLOCK, application
-from selftests.components.argocd.test_drift import BEFORE, OUT_OF_SYNC, ROW, UNCHANGED, healed
+from selftests.components.argocd.test_drift import BEFORE, OUT_OF_SYNC, UNCHANGED, healed
 from selftests.components.joined import not_found_response
 from selftests.components.world import AT, Reply, build_result
 from selftests.drills.refusals.harness import PASSING_CHECKS, Hosts, raising
@@ -28,7 +28,7 @@ class DeferredError(Exception):
 
 
 def build_config_map():
-    metadata = {"namespace": "platform", "name": "settings", "uid": "u", "resourceVersion": "7"}
+    metadata = {"namespace": "platform", "name": "drift-check", "uid": "u", "resourceVersion": "7"}
     return {"kind": "ConfigMap", "metadata": metadata, "data": {"region": "gra"}}
 
 
@@ -42,12 +42,6 @@ class ArgoCdHosts(Hosts):
 
     config_map: dict | None = field(default_factory=build_config_map)
     applications: list = field(default_factory=lambda: [BEFORE])
-    settings: dict = field(default_factory=dict)
-    settings_status: int = 200
-    parameters: dict = field(default_factory=dict)
-    parameters_status: int = 200
-    pod_spec: dict = field(default_factory=dict)
-    pods_status: int = 200
 
     @property
     def argocd_commands(self):
@@ -72,22 +66,13 @@ class ArgoCdHosts(Hosts):
         if isinstance(request, HostCommand):
             assert " argocd app " in request.command
             return build_result(request, Reply(format_manifests(build_config_map())))
-        if request.path.endswith("/argocd-cm"):
-            item = {"kind": "ConfigMap", "metadata": {"name": "argocd-cm"}, "data": self.settings}
-            return HttpResponse(request, self.settings_status, json.dumps(item).encode(), AT, 0.01)
-        if request.path.endswith("/argocd-cmd-params-cm"):
-            metadata = {"name": "argocd-cmd-params-cm"}
-            body = json.dumps({"kind": "ConfigMap", "metadata": metadata, "data": self.parameters})
-            return HttpResponse(request, self.parameters_status, body.encode(), AT, 0.01)
-        if "/platform/pods" in request.path:
-            pod = {"metadata": {"name": "web-0"}, "spec": self.pod_spec}
-            body = json.dumps({"kind": "PodList", "items": [pod]}).encode()
-            return HttpResponse(request, self.pods_status, body, AT, 0.01)
-        assert request.path.endswith("/platform/configmaps/settings")
+        assert request.path.endswith("/platform/configmaps/drift-check")
         if isinstance(request, KubeChange):
             self.config_map["data"] |= json.loads(request.body)["data"]
             self.add_event(f"set it to {self.config_map['data']['region']!r}")
-        status, body = (200, self.config_map) if self.config_map else not_found_response("settings")
+        status, body = (
+            (200, self.config_map) if self.config_map else not_found_response("drift-check")
+        )
         return HttpResponse(request, status, json.dumps(body).encode(), AT, 0.01)
 
 
@@ -108,7 +93,6 @@ def test_an_edit_that_argo_cd_heals_is_not_reverted(hosts):
     run_drift_drill(hosts)
     assert hosts.changes == [EDIT]
     assert hosts.argocd_commands == [
-        "manifests root --source=live",
         "manifests root --revision=b610209",
         "get root --refresh",
     ]
@@ -157,20 +141,6 @@ def test_a_config_map_that_is_not_restored_sets_the_latch(hosts, data):
     with pytest.raises(UndoFailedError, match="is not restored"):
         run_drift_drill(hosts)
     assert hosts.changes == [EDIT, REVERT, "latch"]
-
-
-@pytest.mark.parametrize(
-    "scope", [{}, {"namespace": "platform"}, {"name": "settings"}], ids=["all", "namespace", "name"]
-)
-def test_a_config_map_whose_changes_argo_cd_would_ignore_is_not_edited(hosts, scope):
-    rule = {"kind": "ConfigMap", "jsonPointers": ["/data"]} | scope
-    resources = [ROW | {"status": "Synced"}]
-    hosts.applications = [
-        application({"spec.ignoreDifferences": [rule], "status.resources": resources})
-    ]
-    with pytest.raises(InconclusiveError, match="ignoreDifferences in the Application"):
-        run_drift_drill(hosts)
-    assert hosts.changes == []
 
 
 def test_nothing_is_edited_while_a_restore_is_open(hosts):

@@ -5,6 +5,7 @@ from unittest.mock import Mock
 
 import pytest
 
+from machines.argocd import manual
 from rke2_acceptance.cluster.queries.context import WARNINGS
 from rke2_acceptance.common.findings.verdicts import CheckFailedError, InconclusiveError
 from rke2_acceptance.components.argocd.argocd import ArgoCd
@@ -13,8 +14,7 @@ from selftests.components.argocd.test_application import CLOCK, ERROR, LAST_SYNC
 from selftests.components.argocd.test_drift import HEALING, ROW
 from selftests.drills.refusals.test_drift import EDIT, REVERT, ArgoCdHosts, build_config_map
 
-SETTINGS = ROW | {"status": "Synced"}
-USED = {"name": "used"}
+DRIFT_CHECK = ROW | {"status": "Synced"}
 
 
 def child_row(name, **fields):
@@ -22,7 +22,7 @@ def child_row(name, **fields):
     return row | {"status": "Synced"} | fields
 
 
-def child(*changes, name="web", resources=(SETTINGS,)):
+def child(*changes, name="web", resources=(DRIFT_CHECK,)):
     metadata = {"name": name, "namespace": "argocd"}
     return application({"metadata": metadata, "status.resources": resources}, *changes)
 
@@ -73,7 +73,7 @@ def run_drill(hosts):
 
 
 def test_the_config_map_is_named_before_it_is_edited(hosts):
-    assert "ConfigMap platform/settings of Application web" in run_drill(hosts)
+    assert "ConfigMap platform/drift-check of Application web" in run_drill(hosts)
     assert hosts.changes == [EDIT]
 
 
@@ -92,7 +92,6 @@ def test_a_grandchild_is_found_despite_a_cycle_and_an_unreadable_sibling(hosts):
         child({"spec.destination": {"name": "staging"}}),
         child({"spec.syncPolicy.automated.selfHeal": False}),
         child({"spec.syncPolicy.automated.enabled": False}),
-        child({"spec.ignoreDifferences": [{"kind": "ConfigMap", "jsonPointers": ["/data"]}]}),
         child({"status.sync.status": "OutOfSync"}),
         child({"metadata.deletionTimestamp": at(0)}),
         child({"operation.sync": {}}),
@@ -100,14 +99,19 @@ def test_a_grandchild_is_found_despite_a_cycle_and_an_unreadable_sibling(hosts):
         child({f"{LAST_SYNC}.phase": "Failed"}),
         child(ERROR),
         child({"spec.sourceHydrator": {}}),
-        child(resources=[SETTINGS | {"namespace": "shop"}]),
-        child(resources=[SETTINGS | {"hook": True}]),
-        child(resources=[SETTINGS | {"kind": "Secret"}]),
+        child(resources=[DRIFT_CHECK | {"namespace": "shop"}]),
+        child(resources=[DRIFT_CHECK | {"hook": True}]),
+        child(resources=[DRIFT_CHECK | {"requiresPruning": True}]),
+        child(resources=[DRIFT_CHECK | {"status": "OutOfSync"}]),
+        child(resources=[DRIFT_CHECK | {"kind": "Secret"}]),
+        child(resources=[DRIFT_CHECK | {"group": "example.org"}]),
+        child(resources=[DRIFT_CHECK | {"name": "settings"}]),
+        child(resources=[DRIFT_CHECK, {"kind": "Namespace", "name": "platform"}]),
     ],
 )
 def test_an_unsuitable_child_is_not_edited_even_if_it_was_suitable_at_first(hosts, state):
     hosts.children["web"] = [state]
-    with pytest.raises(InconclusiveError, match="to Git under kubernetes/platform"):
+    with pytest.raises(InconclusiveError, match=r"drift-check\.md|Synced and idle"):
         run_drill(hosts)
     hosts.flags.clear()
     hosts.children["web"] = [child(), state]
@@ -128,32 +132,6 @@ def test_a_child_that_has_left_git_is_not_followed(hosts):
         run_drill(hosts)
 
 
-@pytest.mark.parametrize(
-    "spec",
-    [
-        {"volumes": [{"configMap": USED}]},
-        {"volumes": [{"projected": {"sources": [{"secret": {}}, {"configMap": USED}]}}]},
-        {"containers": [{"envFrom": [{"configMapRef": USED}]}]},
-        {"initContainers": [{"env": [{"valueFrom": {"configMapKeyRef": USED}}]}]},
-    ],
-)
-def test_a_config_map_that_no_pod_uses_is_preferred(hosts, spec):
-    hosts.set_root_resources(child_row("shop"), child_row("web"))
-    hosts.children["shop"] = [child(name="shop", resources=[SETTINGS | USED])]
-    hosts.pod_spec = spec
-    assert "no pod uses it" in run_drill(hosts)
-
-
-def test_a_used_config_map_is_announced_as_such(hosts):
-    hosts.pod_spec = {"volumes": [{"configMap": {"name": "settings"}}]}
-    assert "a pod uses it" in run_drill(hosts)
-
-
-def test_a_forbidden_list_of_pods_is_reported_as_not_checked(hosts):
-    hosts.pods_status = 403
-    assert "its use by pods was not checked" in run_drill(hosts)
-
-
 def test_an_edit_that_the_child_does_not_heal_is_reverted(hosts):
     del hosts.effects[EDIT]
     with pytest.raises(CheckFailedError, match=r"(?s)still differs.*sync windows"):
@@ -168,24 +146,41 @@ def test_a_root_whose_commit_failed_to_sync_is_not_edited(hosts):
     assert hosts.changes == []
 
 
-def test_an_unused_config_map_of_a_child_is_preferred_to_a_used_one_of_the_root(hosts):
-    hosts.set_root_resources(SETTINGS | USED, child_row("web"))
-    hosts.children["web"] = [child(resources=[SETTINGS, *[SETTINGS | {"kind": "Service"}] * 5])]
-    hosts.pod_spec = {"volumes": [{"configMap": USED}]}
-    assert "of Application web" in run_drill(hosts)
+def test_a_missing_application_gets_the_advice_to_add_it(hosts):
+    hosts.children["web"] = [child(resources=[DRIFT_CHECK | {"name": "settings"}])]
+    with pytest.raises(InconclusiveError, match=f"(?s)AppProject.*{manual.PAGE}") as refusal:
+        run_drill(hosts)
+    assert "if you have added" not in str(refusal.value)
+    assert hosts.argocd_commands == []
 
 
-def test_the_application_with_the_fewest_objects_is_preferred(hosts):
-    hosts.set_root_resources(SETTINGS, child_row("shop"), child_row("web"))
-    hosts.children["shop"] = [child(name="shop", resources=[SETTINGS, SETTINGS | USED])]
-    assert "of Application web" in run_drill(hosts)
-    assert [command.split()[1] for command in hosts.argocd_commands] == ["web"] * 3
+@pytest.mark.parametrize("state", [child(resources=[]), InconclusiveError("forbidden")])
+def test_a_child_whose_objects_are_unknown_is_named(hosts, state):
+    hosts.children["web"] = [state]
+    with pytest.raises(InconclusiveError, match=r"(?s)Application argocd/web.*if you have added"):
+        run_drill(hosts)
 
 
-def test_the_drill_records_a_drifted_child_that_it_has_passed_over(hosts):
+def test_a_config_map_that_a_second_application_manages_is_not_edited(hosts):
+    hosts.set_root_resources(child_row("web"), child_row("shop"))
+    hosts.children["shop"] = [child(name="shop", resources=[DRIFT_CHECK, ROW | {"kind": "Job"}])]
+    with pytest.raises(InconclusiveError, match=r"shares ConfigMap \S+ with Application shop"):
+        run_drill(hosts)
+    assert hosts.changes == []
+
+
+def test_the_same_config_map_in_another_cluster_does_not_count(hosts):
     hosts.set_root_resources(child_row("shop"), child_row("web"))
-    hosts.children["shop"] = [child({"status.sync.status": "OutOfSync"}, name="shop")]
+    hosts.children["shop"] = [child({"spec.destination": {"name": "staging"}}, name="shop")]
+    assert "of Application web" in run_drill(hosts)
+
+
+def test_a_degraded_sibling_only_warns_and_is_not_refreshed(hosts):
+    hosts.set_root_resources(child_row("shop"), child_row("web"))
+    hosts.children["shop"] = [
+        child({"status.health.status": "Degraded"}, name="shop", resources=[])
+    ]
     run_drill(hosts)
-    assert "`Application argocd/shop` is not Synced" in hosts.facts["passed over"]
     (warning,) = hosts.facts[WARNINGS]
-    assert "`Application argocd/shop` has the sync status OutOfSync" in warning
+    assert "`Application argocd/shop` has the health Degraded" in warning
+    assert hosts.refreshed == ["web"]

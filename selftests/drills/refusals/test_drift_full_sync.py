@@ -3,7 +3,6 @@
 Most of the Applications and manifests here are the output of a real Argo CD.
 """
 
-import json
 import re
 from dataclasses import replace
 
@@ -16,21 +15,18 @@ from rke2_acceptance.components.argocd.application import parse_application
 from rke2_acceptance.components.argocd.drift_edit import ConfigMap, ConfigMapEdit
 from selftests.components.argocd.test_application import LAST_SYNC, SOURCE
 from selftests.components.argocd.test_drift import HEALING, ROW
-from selftests.components.argocd.test_full_sync import HEALS, MANIFESTS, REPLICAS, RULE_KEY, WEB
+from selftests.components.argocd.test_full_sync import HEALS, MANIFESTS, WEB
 from selftests.components.captured import find_captures
 from selftests.components.world import Reply
 from selftests.drills.refusals import test_drift_children
 from selftests.drills.refusals.harness import NO_RESPONSE
 from selftests.drills.refusals.test_drift import EDIT, REVERT, build_config_map
-from selftests.drills.refusals.test_drift_children import SETTINGS, child, child_row, run_drill
+from selftests.drills.refusals.test_drift_children import DRIFT_CHECK, child, child_row, run_drill
 
 hosts = test_drift_children.hosts
 
 STATES = "argocd-3.4.7-states.out"
 HOOK_IN_GIT = "that commit by its hash shows the hook"
-LIVE_ANNOTATION = "the same Application, which is Synced"
-RUNS_HOOK = "could run the hook `Job platform/db-migrate`"
-PRUNES = "could delete `Secret platform/old-credential`"
 CHART = {"repoURL": "https://charts.example.com", "chart": "web", "targetRevision": "1.*"}
 
 
@@ -45,8 +41,9 @@ def captured_reply(comment):
 
 
 def captured_application(comment, file=HEALS):
-    """Return a captured Application as the child `web`."""
-    return replace(parse_application(find_capture(file, comment).stdout), name="web")
+    """Return a captured Application as the child `web`, with the drill's name for its ConfigMap."""
+    text = find_capture(file, comment).stdout.replace("settings", "drift-check")
+    return replace(parse_application(text), name="web")
 
 
 def refuse(hosts):
@@ -70,190 +67,34 @@ def assert_edited(hosts):
 
 
 @pytest.mark.parametrize(
-    ("state", "risk"),
-    [
-        ("helm-empty-list: ", RUNS_HOOK),
-        ("unseen-commit: its child", RUNS_HOOK),
-        ("extraneous-pruned-partial: ", PRUNES),
-        ("extraneous-pruned-full: ", PRUNES),
-        ("ssa-new-commit: ", "could change any of its objects (ServerSideApply=true)"),
-        ("ignore-respected: ", "could overwrite ignored fields of `Deployment platform/web`"),
-        ("ignore-new-commit: ", "could overwrite ignored fields of `Deployment platform/web`"),
-    ],
+    "state",
+    ["helm-empty-list: ", "extraneous-pruned-full: ", "ssa-new-commit: ", "ignore-respected: "],
 )
-def test_an_application_whose_status_shows_the_harm_is_not_even_refreshed(hosts, state, risk):
+def test_an_application_whose_status_shows_another_object_is_not_even_refreshed(hosts, state):
     hosts.children["web"] = [captured_application(state)]
     reason = refuse(hosts)
-    assert f"a full sync of Application web {risk}" in reason
-    assert "add a child Application" in reason
+    assert "Application web may heal with a full sync, which could also change" in reason
+    assert "docs/runbook/drift-check.md" in reason
     assert hosts.argocd_commands == []
 
 
 @pytest.mark.parametrize(
-    ("state", "option", "manifests", "risk"),
-    [
-        ("hook-added: ", "--revision=", HOOK_IN_GIT, RUNS_HOOK),
-        ("child-deleted-hook-new-commit: ", "--revision=", HOOK_IN_GIT, RUNS_HOOK),
-        ("hook-added: ", "--revision=", "the same chart with a Helm hook", RUNS_HOOK),
-        ("sources-new-commit: ", "--revisions=", "two sources, and the second", RUNS_HOOK),
-        (
-            "resource-force-replace: ",
-            "--source=live",
-            LIVE_ANNOTATION,
-            "could replace `Deployment platform/web` (Force=true, Replace=true)",
-        ),
-    ],
+    "manifests", [HOOK_IN_GIT, "the same chart with a Helm hook", "two sources, and the second"]
 )
-def test_harm_that_only_the_manifests_show_is_refused(hosts, state, option, manifests, risk):
-    hosts.children["web"] = [captured_application(state)]
-    hosts.intercept(option, captured_reply(manifests))
-    assert risk in refuse(hosts)
+def test_objects_that_only_the_manifests_show_are_refused(hosts, manifests):
+    hosts.intercept("--revision=", captured_reply(manifests))
+    assert "could also change" in refuse(hosts)
     assert hosts.refreshed == []
 
 
-def test_a_rule_in_argocd_cm_is_refused(hosts):
-    hosts.children["web"] = [captured_application("ignore-system-wide: ")]
-    hosts.settings = {f"{RULE_KEY}.apps_Deployment": REPLICAS}
-    assert "`Deployment platform/web` (ignoreDifferences in argocd-cm)" in refuse(hosts)
-
-
-@pytest.mark.parametrize("kind", ["all", "ConfigMap"])
-def test_the_advice_is_enough_if_a_rule_in_argocd_cm_matches_every_config_map(hosts, kind):
-    hosts.settings = {f"{RULE_KEY}.{kind}": "jsonPointers: [/data/region]"}
-    assert "narrow the ignoreDifferences rule in argocd-cm" in refuse(hosts)
-    hosts.flags.clear()
-    hosts.settings = {f"{RULE_KEY}.apps_Deployment": REPLICAS}
-    assert_edited(hosts)
-
-
-def test_a_rule_of_the_application_that_covers_the_data_is_named(hosts):
-    rule = {"kind": "ConfigMap", "jsonPointers": ["/data/ca.crt"]}
-    hosts.children["web"] = [child({"spec.ignoreDifferences": [rule]})]
-    assert "`ConfigMap platform/settings` (ignoreDifferences in the Application)" in refuse(hosts)
-
-
-def test_empty_live_manifests_do_not_count_as_harmless(hosts):
-    hosts.intercept("--source=live", Reply(""))
-    assert "has no ConfigMap in the output of `argocd app manifests`" in refuse(hosts)
+def test_managed_namespace_metadata_is_refused(hosts):
+    hosts.children["web"] = [child({"spec.syncPolicy.managedNamespaceMetadata": {"labels": {}}})]
+    assert "would reset the labels and annotations of the namespace `platform`" in refuse(hosts)
 
 
 def test_a_child_that_is_syncing_gets_the_advice_to_wait(hosts):
     hosts.children["web"] = [child({f"{LAST_SYNC}.phase": "Running"})]
-    assert "wait until Application web has finished its sync" in refuse(hosts)
-
-
-def test_no_config_map_is_advised_for_a_root_that_has_a_hook(hosts):
-    hosts.set_root_resources(WEB, ROW | {"kind": "Job", "name": "db-migrate", "hook": True})
-    reason = refuse(hosts)
-    assert RUNS_HOOK in reason
-    assert "add a child Application" in reason
-
-
-@pytest.mark.parametrize(
-    ("changes", "manifests", "advice"),
-    [
-        ({}, "a plain root.", "add a ConfigMap"),
-        ({}, HOOK_IN_GIT, "add a child Application"),
-        ({}, "logged out", "add a child Application"),
-        ({"spec.ignoreDifferences": [{"kind": "ConfigMap"}]}, "a plain root.", "add a child"),
-        ({"spec.syncPolicy.syncOptions": ["ServerSideApply=true"]}, "a plain root.", "add a child"),
-    ],
-)
-def test_a_config_map_is_advised_only_for_a_root_that_stays_plain(
-    hosts, changes, manifests, advice
-):
-    hosts.applications = [child(changes, name="root", resources=[WEB])]
-    hosts.intercept("app manifests", captured_reply(manifests))
-    reason = refuse(hosts)
-    assert advice in reason
-    assert ("allows Applications in the namespace argocd" in reason) == ("child" in advice)
-    assert hosts.refreshed == []
-
-
-def test_a_forbidden_argocd_cm_is_reported_as_not_checked(hosts):
-    hosts.settings_status = 403
-    assert_edited(hosts)
-    assert "argocd-cm were not checked" in hosts.facts[WARNINGS][0]
-
-
-def test_a_workload_that_a_forbidden_argocd_cm_rules_out_gets_the_advice_to_allow_it(hosts):
-    hosts.settings_status = 403
-    hosts.children["web"] = [child(resources=[SETTINGS, WEB])]
-    assert "let the kubeconfig's user read the ConfigMap argocd-cm" in refuse(hosts)
-
-
-def build_workload(compare_options):
-    annotations = {"argocd.argoproj.io/compare-options": compare_options}
-    return child({"metadata.annotations": annotations}, resources=[SETTINGS, WEB])
-
-
-@pytest.mark.parametrize(
-    ("options", "parameter", "reason"),
-    [
-        ("IncludeMutationWebhook=true, ServerSideDiff=true", "false", "ServerSideDiff=true"),
-        ("", "True", "ServerSideDiff is on in argocd-cmd-params-cm"),
-    ],
-)
-def test_a_server_side_diff_is_refused_except_in_the_advised_child(
-    hosts, options, parameter, reason
-):
-    hosts.parameters = {"controller.diff.server.side": parameter}
-    hosts.children["web"] = [build_workload(options)]
-    refusal = refuse(hosts)
-    assert f"could remove fields that are no longer in Git ({reason})" in refusal
-    assert "add a child Application" in refusal
-    hosts.flags.clear()
-    hosts.children["web"] = [child()]
-    assert_edited(hosts)
-
-
-@pytest.mark.parametrize(
-    ("options", "parameter"), [("ServerSideDiff=false", "true"), ("IgnoreExtraneous", "false")]
-)
-def test_a_workload_without_a_server_side_diff_is_edited(hosts, options, parameter):
-    hosts.parameters = {"controller.diff.server.side": parameter}
-    hosts.children["web"] = [build_workload(options)]
-    assert_edited(hosts)
-
-
-def test_the_advice_names_every_forbidden_config_map(hosts):
-    hosts.settings_status = hosts.parameters_status = 403
-    hosts.children["web"] = [build_workload("")]
-    refusal = refuse(hosts)
-    assert "argocd-cmd-params-cm was not checked" in refusal
-    assert "read the ConfigMap argocd-cm and the ConfigMap argocd-cmd-params-cm" in refusal
-
-
-def test_managed_namespace_metadata_is_refused(hosts):
-    comment = "after a full heal. `managedNamespaceMetadata`"
-    hosts.children["web"] = [captured_application(comment, MANIFESTS)]
-    assert "would reset the labels and annotations of the namespace `platform`" in refuse(hosts)
-
-
-def test_the_sync_waves_that_made_a_heal_hang_are_refused(hosts):
-    document = json.loads(find_capture(MANIFESTS, "after the edit. THE FULL SYNC HANGS").stdout)
-    # There is no capture from before the edit, when it was Synced and idle.
-    del document["operation"], document["status"]["operationState"]
-    before = json.dumps(document).replace("OutOfSync", "Synced")
-    hosts.children["web"] = [parse_application(before)]
-    assert "could hang, because `ConfigMap platform/settings` has a sync-wave" in refuse(hosts)
-
-
-@pytest.mark.parametrize(
-    ("state", "manifests"),
-    [
-        ("plain-root: ", "a plain root."),
-        ("plain-root-new-commit: ", "a plain root."),
-        ("plain-root-second-after-commit: ", "an app of apps."),
-        ("plain-root: ", "Git has no sync option"),
-        ("plain-root: ", "a Helm chart with a test"),
-        ("sources-new-commit: ", "Git has no sync option"),
-    ],
-)
-def test_an_application_whose_heal_did_no_harm_is_edited(hosts, state, manifests):
-    hosts.children["web"] = [captured_application(state)]
-    hosts.intercept("app manifests", captured_reply(manifests))
-    assert_edited(hosts)
+    assert "wait until it is Synced and idle" in refuse(hosts)
 
 
 def test_the_real_key_that_a_controller_added_is_not_edited():
@@ -304,7 +145,7 @@ def test_the_refresh_is_logged_before_the_edit(hosts):
 def test_a_refresh_that_finds_a_new_commit_ends_the_drill_until_it_is_synced(hosts, sync_status):
     new = {"status.sync.revision": "c0ffee1"}
     hosts.set_root_resources(child_row("web"), child_row("shop"))
-    hosts.children["shop"] = [child(name="shop")]
+    hosts.children["shop"] = [child(name="shop", resources=[])]
     hosts.children["web"] = [child(), child(new, {"status.sync.status": sync_status})]
     assert "Application web has found a new commit in the refresh" in refuse(hosts)
     assert hosts.refreshed == ["web"]
@@ -324,8 +165,8 @@ def test_a_new_commit_of_the_root_is_named_as_such(hosts):
     ("changes", "reason"),
     [
         ({"spec.source.helm.valuesObject": {"migrate": True}}, "has changed since"),
-        ({"status.resources": [SETTINGS | {"name": "other"}]}, "would no longer restore"),
-        ({"status.resources": [SETTINGS, WEB | {"requiresPruning": True}]}, "could delete"),
+        ({"status.resources": []}, "would no longer restore"),
+        ({"status.resources": [DRIFT_CHECK, WEB | {"requiresPruning": True}]}, "could also change"),
     ],
 )
 def test_nothing_is_edited_if_the_application_changes_after_its_check(hosts, changes, reason):
@@ -374,15 +215,7 @@ def test_a_failed_sync_of_several_sources_counts_only_at_the_same_revisions(
         assert_edited(hosts)
 
 
-def test_the_next_application_is_tried_if_the_first_has_a_hook(hosts):
-    hosts.set_root_resources(child_row("shop"), child_row("web"))
-    hosts.children["shop"] = [child(name="shop")]
-    hosts.intercept("manifests shop --revision=", captured_reply(HOOK_IN_GIT))
-    assert "of Application web" in run_drill(hosts)
-    assert f"a full sync of Application shop {RUNS_HOOK}" in hosts.facts["passed over"]
-
-
-@pytest.mark.parametrize("command", ["--refresh", "--source=live", "--revision="])
+@pytest.mark.parametrize("command", ["--refresh", "--revision="])
 @pytest.mark.parametrize(
     ("comment", "advice"),
     [
@@ -453,7 +286,7 @@ def heal_with(hosts, *rows, revision="b610209"):
 )
 @pytest.mark.parametrize("message", ["configured", "unchanged"])
 def test_a_heal_that_did_more_fails_even_if_no_drift_was_seen(hosts, fields, effect, message):
-    heal_with(hosts, ROW | {"message": f"configmap/settings {message}"}, WEB | fields)
+    heal_with(hosts, ROW | {"message": f"configmap/drift-check {message}"}, WEB | fields)
     with pytest.raises(CheckFailedError, match=f"it {effect} `Deployment platform/web`") as failure:
         run_drill(hosts)
     assert re.search(r"--accept='\S+: REASON' --operator=NAME", str(failure.value))
@@ -480,7 +313,8 @@ def test_another_revision_alone_only_warns(hosts):
 
 
 def test_the_sync_before_the_edit_is_not_blamed_on_it(hosts):
-    hosts.children["web"] = [captured_application("plain-root: ")]
+    earlier = {f"{LAST_SYNC}.syncResult.resources": [WEB | {"status": "Pruned"}]}
+    hosts.children["web"] = [child(earlier)]
     del hosts.effects[EDIT]
     with pytest.raises(CheckFailedError) as failure:
         run_drill(hosts)

@@ -277,7 +277,7 @@ not_breaking:
   - reason: This is a harmless variation of a healthy cluster. An unlisted node gives a warning.
     faults:
       [login-prints, speaks-spanish, api-slow, decoy-address, keepalived-included, policies-late,
-       gitops-child-application, gitops-hook, gitops-workload, config-short-token,
+       gitops-child-application, gitops-drift-check, gitops-hook, gitops-workload, config-short-token,
        csi-silent, gitops-manages, gitops-new-commit, volume-mounted, daemonset-pod-on-cp,
        unmanaged-pod, emptydir-pod, node-stranger, node-extra, node-reserved]
   - reason: >-

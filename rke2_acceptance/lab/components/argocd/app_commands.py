@@ -25,8 +25,7 @@ def run_app_command(call: Invocation, options: ParsedOptions) -> str:
         if positions and len(positions) != len(options.get_all("--revisions")):
             return "the number of --revisions and --source-positions should be the same"
         for item in _list_manifests(world, application, options):
-            text = yaml.safe_dump(_hide_secret_data(item)) if item else "null\n"
-            call.write(f"---\n{text}\n")
+            call.write(f"---\n{yaml.safe_dump(_hide_secret_data(item))}\n")
         return ""
     if "--refresh" in options:
         # The real command waits without end, until the suite's timeout stops it.
@@ -39,14 +38,9 @@ def run_app_command(call: Invocation, options: ParsedOptions) -> str:
 
 def _list_manifests(
     world: World, application: KubeObject, options: ParsedOptions
-) -> list[KubeObject | None]:
-    """Return the objects that `app manifests` prints. None stands for one that is missing."""
-    if options.get("--source") == "live":
-        rows = [row for row in git.list_rows(application) if not row.get("hook")]
-        return [world.objects.get(*git.get_row_key(row)) for row in rows]
-    manifests: list[KubeObject | None] = [
-        git.get_manifest(world, row) for row in git.list_desired_rows(application)
-    ]
+) -> list[KubeObject]:
+    """Return the objects in Git that `app manifests` prints."""
+    manifests = [git.get_manifest(world, row) for row in git.list_desired_rows(application)]
     revisions = options.get_all("--revisions") if "--source-positions" in options else []
     if not (revisions or options.get("--revision")):
         return manifests

@@ -49,7 +49,7 @@ async def argocd(call: Invocation) -> int:
     is_about_app = list(call.arguments[:2]) in (["app", "get"], ["app", "manifests"])
     if is_about_app:
         flags += " --refresh --show-operation"
-        value_options += " --source --revision --revisions --source-positions"
+        value_options += " --revision --revisions --source-positions"
     else:
         value_options += " --refresh"
     options = call.parse_options(flags, value_options, "unknown flag: {flag}", _FATAL_EXIT_CODE)

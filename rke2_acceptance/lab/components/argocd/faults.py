@@ -90,9 +90,16 @@ def add_child_application(world: World, name: str = "web") -> None:
         gitops.add_child_application(world, name)
 
 
+@fault("gitops-drift-check", "a child Application manages only the ConfigMap that G.9 edits")
+def add_drift_check(world: World) -> None:
+    """Add the Application and the ConfigMap `drift-check`, beside any earlier workload."""
+    if world.phase.has_reached(Phase.G):
+        gitops.add_child_application(world, gitops.DRIFT_CHECK, gitops.DRIFT_CHECK)
+
+
 @fault("gitops-workload", "Git manages a Deployment and its Service beside the ConfigMap")
 def add_managed_workload(world: World, name: str = "web") -> None:
-    """Add the workload to the Application of `gitops-manages` or `gitops-child-application`."""
+    """Add the workload beside the ConfigMap `drift-check` if that exists, or else `settings`."""
     if world.phase.has_reached(Phase.G):
         gitops.add_workload(world, name)
 

@@ -26,19 +26,6 @@ _HELM_PHASES: Final = {
 }
 
 
-def waits_for_earlier_wave(world: World, application: KubeObject, drifted: KubeObject) -> bool:
-    """Return whether a sync never reaches the drifted row, because an earlier one is unhealthy."""
-    if application["status"].get("health", {}).get("status") == "Healthy":
-        return False
-
-    def get_wave(row: KubeObject) -> int:
-        annotation = git.get_annotation(git.get_manifest(world, row), git.SYNC_WAVE)
-        wave = row.get("syncWave", annotation)
-        return int(wave) if str(wave).removeprefix("-").isdecimal() else 0
-
-    return any(get_wave(row) < get_wave(drifted) for row in git.list_desired_rows(application))
-
-
 def run_full_sync(world: World, application: KubeObject) -> list[KubeObject]:
     """Make the cluster match Git, and return the rows of the sync's result."""
     policy = application["spec"].get("syncPolicy", {})

@@ -17,7 +17,6 @@ if TYPE_CHECKING:
 HOOK: Final = "argocd.argoproj.io/hook"
 HELM_HOOK: Final = "helm.sh/hook"
 SYNC_OPTIONS: Final = "argocd.argoproj.io/sync-options"
-SYNC_WAVE: Final = "argocd.argoproj.io/sync-wave"
 
 _FIELDS_FROM_GIT: Final = ("apiVersion", "kind", "data", "spec")
 _METADATA_FROM_GIT: Final = ("name", "namespace", "labels", "annotations")
@@ -76,8 +75,7 @@ def build_manifest(row: KubeObject, annotations: dict[str, str]) -> KubeObject:
 
 def get_manifest(world: World, row: KubeObject) -> KubeObject:
     """Return what Git has for a row, of which a scenario may have left out the object."""
-    annotations = {SYNC_WAVE: str(row["syncWave"])} if "syncWave" in row else {}
-    return world.gitops.manifests.get(get_row_key(row)) or build_manifest(row, annotations)
+    return world.gitops.manifests.get(get_row_key(row)) or build_manifest(row, {})
 
 
 def list_hooks(world: World, application: KubeObject, revision: str) -> list[KubeObject]:

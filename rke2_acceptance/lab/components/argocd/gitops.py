@@ -58,13 +58,9 @@ _APPLICATION_SOURCE: Final = {
     "repoURL": REPOSITORY_URL,
     "targetRevision": "main",
 }
-_CONFIGMAP_KEY: Final = ("ConfigMap", TARGET_NAMESPACE, "settings")
-_CONFIGMAP_RESOURCE: Final = {
-    "kind": "ConfigMap",
-    "name": "settings",
-    "namespace": TARGET_NAMESPACE,
-    "version": "v1",
-}
+DRIFT_CHECK: Final = "drift-check"
+"""The name of the ConfigMap that the drift drill edits, and of its Application."""
+_SETTINGS: Final = "settings"
 _NAMESPACE_SYNC_RESULT: Final = {
     "group": "",
     "hookPhase": "Running",
@@ -114,19 +110,28 @@ def _get_root_key(world: World) -> tuple[str, str, str]:
     return "Application", get_argocd_namespace(world.layout), name
 
 
-def _get_owner_key(world: World) -> tuple[str, str, str]:
-    """Return the key of the Application that lists the tracked ConfigMap, or else of the root."""
-    for application in world.objects.iterate("Application", get_argocd_namespace(world.layout)):
-        rows = application.get("status", {}).get("resources", [])
-        if any(_CONFIGMAP_RESOURCE.items() <= row.items() for row in rows):
-            return get_object_key(application)
+def _build_configmap_row(name: str) -> KubeObject:
+    """Return the row with which an Application's status lists a ConfigMap that is Synced."""
+    row = {"version": "v1", "kind": "ConfigMap", "namespace": TARGET_NAMESPACE, "name": name}
+    return row | {"status": "Synced"}
+
+
+def _get_owner_key(
+    world: World, names: tuple[str, ...] = (DRIFT_CHECK, _SETTINGS)
+) -> tuple[str, str, str]:
+    """Return the key of the Application that lists the first of these ConfigMaps, or the root's."""
+    for name in names:
+        for application in world.objects.iterate("Application", get_argocd_namespace(world.layout)):
+            keys = map(git.get_row_key, git.list_rows(application))
+            if ("ConfigMap", TARGET_NAMESPACE, name) in keys:
+                return get_object_key(application)
     return _get_root_key(world)
 
 
-def add_child_application(world: World, name: str) -> None:
-    """Make the root Application manage only a child Application, which manages a ConfigMap."""
+def add_child_application(world: World, name: str, configmap: str = _SETTINGS) -> None:
+    """Give the root Application a child Application, which manages a ConfigMap."""
     child = _build_child_application(world, name)
-    child["status"]["resources"] = [_CONFIGMAP_RESOURCE | {"status": "Synced"}]
+    child["status"]["resources"] = [_build_configmap_row(configmap)]
     world.objects.put(child)
     row = {
         "group": "argoproj.io",
@@ -136,8 +141,9 @@ def add_child_application(world: World, name: str) -> None:
         "name": name,
         "status": "Synced",
     }
-    set_status(world, resources=[row])
-    add_tracked_configmap(world)
+    rows = git.list_rows(world.objects.peek(*_get_root_key(world)) or {})
+    set_status(world, resources=[*rows, row])
+    add_tracked_configmap(world, configmap)
 
 
 def _build_child_application(world: World, name: str) -> KubeObject:
@@ -184,25 +190,21 @@ def _get_head_revision(world: World) -> str:
     return [first_sync, *world.gitops.pushed_revisions][-1]
 
 
-def add_tracked_configmap(world: World) -> None:
+def add_tracked_configmap(world: World, name: str = _SETTINGS) -> None:
     """Create a ConfigMap that the root Application manages, unless a child already lists it."""
-    _, _, owner = _get_owner_key(world)
-    item = build_object(
-        *_CONFIGMAP_KEY,
-        world.seed.created_at,
-        world.seed.derive_uuid("configmap", TARGET_NAMESPACE, "settings"),
-    )
+    owner = _get_owner_key(world, (name,))
+    uid = world.seed.derive_uuid("configmap", TARGET_NAMESPACE, name)
+    item = build_object("ConfigMap", TARGET_NAMESPACE, name, world.seed.created_at, uid)
     item["metadata"] |= {
         "annotations": {
-            "argocd.argoproj.io/tracking-id": (f"{owner}:/ConfigMap:{TARGET_NAMESPACE}/settings")
+            "argocd.argoproj.io/tracking-id": f"{owner[2]}:/ConfigMap:{TARGET_NAMESPACE}/{name}"
         },
         "labels": {"app.kubernetes.io/part-of": "platform"},
     }
     item["data"] = {"region": "gra", "tier": "platform"}
     git.commit_object(world, item)
     world.objects.put(item)
-    status = {"resources": [_CONFIGMAP_RESOURCE | {"status": "Synced"}]}
-    patch_application(world, _get_owner_key(world), {"status": status})
+    patch_application(world, owner, {"status": {"resources": [_build_configmap_row(name)]}})
 
 
 def add_workload(world: World, name: str) -> None:
@@ -225,7 +227,7 @@ def add_workload(world: World, name: str) -> None:
         item["spec"] = spec
         git.commit_object(world, item)
         world.objects.put(item)
-        row = _CONFIGMAP_RESOURCE | {"kind": kind, "name": name, "status": "Synced"}
+        row = _build_configmap_row(name) | {"kind": kind}
         rows.append(row | {"group": "apps"} if kind == "Deployment" else row)
     patch_application(world, _get_owner_key(world), {"status": {"resources": rows}})
 
@@ -249,7 +251,8 @@ def _refresh_application_status(world: World, application: KubeObject) -> None:
     """
     # A scenario may give any other Application a time of its own, to make its status stale.
     compared_at = application.get("status", {}).get("reconciledAt")
-    is_main = get_object_key(application) in {_get_root_key(world), _get_owner_key(world)}
+    owners = {_get_owner_key(world, (name,)) for name in (DRIFT_CHECK, _SETTINGS)}
+    is_main = get_object_key(application) in {_get_root_key(world), *owners}
     is_followed = is_main or compared_at == format_timestamp(world.seed.created_at)
     if is_followed and "status" in application and is_controller_working(world):
         application["status"]["reconciledAt"] = format_timestamp(get_controller_time(world))

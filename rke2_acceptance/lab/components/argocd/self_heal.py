@@ -70,16 +70,12 @@ def _reconcile(world: World, key: _Key) -> None:
     gitops.patch_application(world, key, {"status": status})
     if not world.gitops.self_heals:
         return
-    is_stuck = full_sync.waits_for_earlier_wave(world, application, drifted[0])
     if world.gitops.records_sync:
-        _record_start(
-            world, key, "waiting for healthy state of an earlier wave" if is_stuck else ""
-        )
-    if not is_stuck:
-        schedule_action(world, world.delays.argocd_self_heal, _self_heal, key)
+        _record_start(world, key)
+    schedule_action(world, world.delays.argocd_self_heal, _self_heal, key)
 
 
-def _record_start(world: World, key: _Key, message: str) -> None:
+def _record_start(world: World, key: _Key) -> None:
     """Record a running sync. Argo CD keeps `operation` on the Application until it ends."""
     application = world.objects.get(*key) or {}
     sync = {"prune": True} | _describe_revisions(application)
@@ -87,7 +83,7 @@ def _record_start(world: World, key: _Key, message: str) -> None:
     started_at = format_timestamp(gitops.get_controller_time(world))
     state = {"operation": operation, "phase": "Running", "startedAt": started_at}
     gitops.patch_application(world, key, {"status": {"operationState": None}})
-    status = {"operationState": state | {"message": message or None}}
+    status = {"operationState": state}
     gitops.patch_application(world, key, {"operation": operation, "status": status})
 
 

@@ -118,7 +118,8 @@ GATES: tuple[Gate, ...] = (
         extra_demands=(
             "The status must be recent and describe the current source, and the Application must "
             "have no error or pending deletion, because it can stay Synced and Healthy despite "
-            "these."
+            "these. No child Application may be Degraded or have an error, because the root does "
+            "not show that."
         ),
         acceptable=True,
         keeps_history=False,
@@ -166,14 +167,16 @@ GATES: tuple[Gate, ...] = (
         deferrable=True,
         depends_on=("G.4", "G.6", "G.7"),
         deviation=(
-            "Argo CD writes no history entry when it heals only some objects; the gate therefore "
-            "checks the changed object, and looks for a newer automated sync of that object"
+            "the runbook watches the root Application, whose selfHeal setting G.6 only reads; the "
+            "gate watches the Application of the ConfigMap drift-check instead, because any heal "
+            "can be a full sync; Argo CD writes no history entry when it heals only some objects, "
+            "so the gate looks for a newer automated sync of that ConfigMap"
         ),
         extra_demands=(
-            "The root Application or a self-healing child must manage a ConfigMap, because "
-            "editing another kind of object could destroy data. That Application must be plain, "
-            "because any heal can be a full sync, and the heal must run no hook and must not "
-            "prune, replace or create an object."
+            "A self-healing Application must manage the ConfigMap drift-check and nothing else, "
+            "because a full sync writes even objects that are Synced, and a reloader reacts to the "
+            "edit of a workload's ConfigMap. The heal must run no hook, and must not prune, "
+            "replace or create another object."
         ),
         acceptable=True,
         keeps_history=False,

@@ -59,7 +59,7 @@ def pytest_runtest_call(item: pytest.Item) -> Generator[None]:
     run.client.quiet = is_drill
     has_passed = False
     try:
-        with deferred_signals if is_drill else nullcontext():
+        with deferred_signals if is_drill else nullcontext(), run.record_raised_limits():
             result = yield
         has_passed = True
     except KeyboardInterrupt as signal:

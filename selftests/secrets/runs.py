@@ -61,7 +61,7 @@ SEQUENCES = {
         Run(f"status --all {LAB}", "config"),
         Run(f"log status {LAB}", "config"),
         Run(f"log show --gate=H16 {LAB}", "condition"),
-        Run(f"log dod {LAB}"),
+        Run(f"log dod {LAB}", status=1),
         Run(f"log verify {LAB}"),
         Run(f"log render {LAB}"),
     ],
@@ -79,6 +79,8 @@ SEQUENCES = {
         Run(f"adopt 'b=Ada: {{text}}' {WORKING}", status=4),
         Run(f"adopt 'b=Ada: see the wiki' {LAB} {SUDO}", "sudo"),
         Run(f"note 'rolled back: {{text}}' --operator=Ada {LAB}"),
+        Run(f"note --approve 'reviewed: {{text}}' --operator=Ada {LAB}"),
+        Run(f"'--attest=rollback=reverted: {{text}}' --operator=Ada {LAB}"),
         Run(f"run c {BROKEN}", "config stderr", 1),
         # A webhook gets only headlines. Those of a custom check can have any text.
         Run(f"health H16 {{checks}} {WORKING} {MONITORING}", "check", 1, ("the webhook",)),

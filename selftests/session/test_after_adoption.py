@@ -185,7 +185,7 @@ def test_a_named_directory_with_one_log_wins_over_the_exported_cluster(
 @pytest.mark.parametrize("subcommand", ["status", "dod"])
 def test_the_cluster_is_named(tmp_path, capsys, subcommand):
     pass_all_before(tmp_path, Phase.B)
-    assert command.main([subcommand, f"--reports={tmp_path}", "--lab"]) == 0
+    assert command.main([subcommand, f"--reports={tmp_path}", "--lab"]) == int(subcommand == "dod")
     assert capsys.readouterr().out.startswith("cluster lab\n")
 
 

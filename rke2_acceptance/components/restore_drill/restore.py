@@ -23,6 +23,7 @@ from rke2_acceptance.cluster.queries.results import (
     require_success,
     value_or_unknown,
 )
+from rke2_acceptance.cluster.queries.runbook_limits import apply_limit
 from rke2_acceptance.common.findings.verdicts import (
     CheckFailedError,
     InconclusiveError,
@@ -467,6 +468,6 @@ class RestoreDrill:
         self, check: Callable[[], Findings], description: str, *, is_first_start: bool = False
     ) -> None:
         """Wait until the check passes, within the time limit for a first start or for a rejoin."""
-        limits = self.cluster.limits
-        within = limits.api_port_open if is_first_start else limits.peer_rejoin
+        key = "api_port_open" if is_first_start else "peer_rejoin"
+        within = apply_limit(key, getattr(self.cluster.limits, key))
         self.context.wait_and_report(check, description, within=within)

@@ -11,6 +11,7 @@ from rke2_acceptance.cluster.queries.finding_codes import FindingCode
 from rke2_acceptance.common.findings.verdicts import Verdict
 from rke2_acceptance.common.messages.text import (
     format_age,
+    format_count,
     format_first_names,
 )
 from rke2_acceptance.common.workstation.installation import COMMAND_NAME
@@ -35,6 +36,7 @@ from rke2_acceptance.records.standing.commands import (
     get_last_target_options,
     parse_target_options,
 )
+from rke2_acceptance.records.standing.decision import compute_standing
 from rke2_acceptance.records.standing.open_items import OpenItem
 from rke2_acceptance.records.standing.rolls import describe_roll, format_progress, format_roll_title
 
@@ -46,7 +48,7 @@ if TYPE_CHECKING:
     from rke2_acceptance.procedures.rolls.state import Roll
     from rke2_acceptance.records.applylog.record import GateRecord
     from rke2_acceptance.records.applylog.state.log_state import LogState
-    from rke2_acceptance.records.applylog.state.rolls import RollRun
+    from rke2_acceptance.records.applylog.state.rolls import NodeChange, RollRun
 
 _MAX_NAMES: Final = 8
 _BACK_ON_OLD_VERSIONS: Final = (
@@ -360,7 +362,20 @@ def build_roll_success_card(
     options = parse_target_options(run.command)
     advice = get_roll_advice(roll, options, is_just_reserved=run.step == "next")
     card.rows |= build_advice_rows(advice)
+    if change := log.rolls.changes.get(roll.id):
+        card.rows |= _build_due_rows(change, log)
     return card
+
+
+def _build_due_rows(change: NodeChange, log: LogState) -> dict[str, list[str]]:
+    """Return the rows that name the gates which an ended roll has made due, and the next step."""
+    standing = compute_standing(log)
+    due = [status.gate for status in standing.statuses if status.unseen_change == change]
+    if not due:
+        return {}
+    phases = ", ".join(dict.fromkeys(gate.phase.value for gate in due))
+    count = format_count(len({gate.id for gate in due}), "read-only gate")
+    return {"due": [f"{count} of phase {phases}"], **build_advice_rows(standing.next_step)}
 
 
 def list_open_items(log: LogState) -> Iterator[OpenItem]:

@@ -15,7 +15,7 @@ from rke2_acceptance.common.workstation.installation import (
     find_project_root,
 )
 from rke2_acceptance.procedures.model.run_kinds import RUN_KINDS, list_shared_options
-from rke2_acceptance.session.arguments.note import NOTE_TEXT
+from rke2_acceptance.session.arguments.note import NOTE_REQUEST
 from rke2_acceptance.session.rolls.options import ACTIONS, parse_marker
 
 DEFAULT_INVENTORY: Final = Path("inventories/default.yaml")
@@ -105,7 +105,7 @@ def has_cluster_options(config: pytest.Config) -> bool:
     return (
         any(switches)
         or accepts_gates(config)
-        or NOTE_TEXT in config.stash
+        or NOTE_REQUEST in config.stash
         or any(text is not None for text in (*texts, *discovery))
     )
 
@@ -219,7 +219,7 @@ def uses_cluster(item: pytest.Item) -> bool:
 def list_command_options(config: pytest.Config) -> list[str]:
     """Return the given options that are commands and run no gate, such as `ping`."""
     names = [name for name in _COMMAND_OPTIONS if config.getoption(name)]
-    names += ["accept"] * accepts_gates(config) + ["note"] * (NOTE_TEXT in config.stash)
+    names += ["accept"] * accepts_gates(config) + ["note"] * (NOTE_REQUEST in config.stash)
     return names + ["status"] * (_selects_roll_status(config) and not config.option.plan)
 
 

@@ -25,6 +25,7 @@ from rke2_acceptance.procedures.rolls.events import EventType, RollKind
 from rke2_acceptance.procedures.rolls.rules import list_nodes_in_transition
 from rke2_acceptance.procedures.rolls.state import RELEASE_LABEL
 from rke2_acceptance.procedures.rolls.store import DamagedRollError, RollStore
+from rke2_acceptance.records.applylog.health.results import VERSIONS
 from rke2_acceptance.records.applylog.redaction.redact import redact
 from rke2_acceptance.records.report import rolls
 from rke2_acceptance.records.standing.commands import parse_target_options
@@ -149,6 +150,8 @@ def _describe_nodes(run: Run) -> Iterator[str]:
     if cordoned := [node.name for node in nodes if node.unschedulable]:
         yield f"still cordoned: {_format(cordoned)}"
     versions = dict.fromkeys(node.kubelet for node in nodes)
+    listed = [sanitize(version, _MAX_NAME_LENGTH) for version in versions]
+    run.log_step("read the nodes' versions", state="done", **{VERSIONS: listed})
     for version in versions if len(versions) > 1 else ():
         names = _format(node.name for node in nodes if node.kubelet == version)
         yield f"mixed versions: {sanitize(version, _MAX_NAME_LENGTH)} on {names}"

@@ -205,7 +205,7 @@ def test_a_slow_read_shows_progress_on_standard_error(folder, monkeypatch, capfd
     write_log(folder, build_verdicts())
     monkeypatch.setattr(progress, "_MIN_BYTES", 0)
     monkeypatch.setattr(progress, "monotonic", itertools.count().__next__)
-    assert command.main([name, f"--reports={folder.parent}"]) == 0
+    assert command.main([name, f"--reports={folder.parent}"]) == int(name == "dod")
     output = capfd.readouterr()
     assert 1 < output.err.count("Reading the apply log: ") < 10
     assert "Reading" not in output.out

@@ -38,6 +38,7 @@ state host command why output stales of expected after seen voids by what name s
 operator cluster mode commit inventory gates nodes drill target from to detail totals file sha256
 status verdicts text attested authorization availability timeline applied combined gaps longest
 total start end kinds blind interval connections trouble
+row withdraws approves standing rows deviations
 """
 NAMES = FIELD_NAMES.split()
 SAMPLE_STRINGS = [
@@ -149,8 +150,8 @@ def run_every_command(folder, capsys):
 @given(LINES)
 def test_every_command_handles_any_log(tmp_path, capsys, lines):
     folder = write_log(Path(mkdtemp(dir=tmp_path)), lines)
-    for code, out, err in run_every_command(folder, capsys):
-        assert code == 0, out + err
+    for command, (code, out, err) in zip(COMMANDS, run_every_command(folder, capsys), strict=True):
+        assert code == int(command == ["dod"]), out + err
         assert not err
         assert not HIDDEN.search(out)
     page = (folder / "lab" / "apply-log.html").read_text(encoding="utf-8")

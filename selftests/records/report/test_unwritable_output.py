@@ -49,7 +49,7 @@ def test_full_disk_prints_one_message(ledger, command):
 def test_closed_stdout_does_not_change_the_exit_status(ledger, command):
     for where in (">&-", ">&- 2>&-"):
         result = shell(ledger, command, where)
-        assert (result.returncode, result.stdout, result.stderr) == (0, "", "")
+        assert (result.returncode, result.stdout, result.stderr) == (int(command == "dod"), "", "")
 
 
 @pytest.mark.thorough

@@ -27,12 +27,14 @@ from rke2_acceptance.records.applylog.state.log_state import LogState
 from rke2_acceptance.records.report.cards import Card
 from rke2_acceptance.records.report.findings import as_list
 from rke2_acceptance.records.report.pages.sections import RunHistory
+from rke2_acceptance.records.standing.approvals import Approval
 from rke2_acceptance.records.standing.decision import Standing
 from rke2_acceptance.records.standing.deviations import Deviation
 
 _MAX_NAMED_GATES: Final = 6
 _FREE_LINES: Final = 8
-"""What a screen of 1280 by 900 pixels has left for deviations and notes."""
+"""What a screen of 1280 by 900 pixels has left for deviations, notes and an approval."""
+_MAX_CHANGE_LINES: Final = 3
 _LINE_LENGTH: Final = 130
 _LATCH_ACTIONS: Final = {"cleared": "cleared the latch", "lock released": "released the drill lock"}
 
@@ -80,16 +82,29 @@ def describe_missing_evidence(
 
 
 def fit_on_first_screen(
-    deviations: Sequence[Deviation], notes: Sequence[Statement]
+    deviations: Sequence[Deviation], notes: Sequence[Statement], approval: Approval | None
 ) -> tuple[Sequence[Deviation], Sequence[Statement]]:
     """Return the first deviations and notes, as many as leave the signature line on the screen."""
     deviation_lines = [_count_lines(*entry.subjects[:8], entry.text) for entry in deviations]
-    note_lines = [_count_lines(note.name, note.gate, note.text, "YYYY-MM-DD") for note in notes]
-    for_notes = min(sum(note_lines), max(_FREE_LINES - sum(deviation_lines), _FREE_LINES // 2))
+    note_lines = [_count_lines(note.name, note.purpose, note.text, "YYYY-MM-DD") for note in notes]
+    free = _FREE_LINES
+    if approval:
+        changes = shorten_changes(approval.changes)
+        free -= 1 + (_count_lines("Changed since", *changes) if changes else 0)
+    for_notes = min(sum(note_lines), max(free - sum(deviation_lines), free // 2))
     return (
-        deviations[: _count_fitting(deviation_lines, _FREE_LINES - for_notes)],
+        deviations[: _count_fitting(deviation_lines, free - for_notes)],
         notes[: _count_fitting(note_lines, for_notes)],
     )
+
+
+def shorten_changes(changes: Sequence[str]) -> list[str]:
+    """Return as many of the changes since an approval as fit, and the number of the others."""
+    count = len(changes)
+    while count > 1 and _count_lines(*changes[:count]) > _MAX_CHANGE_LINES:
+        count -= 1
+    rest = len(changes) - count
+    return [*changes[:count], *([f"{rest} more, which `log dod` lists"] if rest else [])]
 
 
 def _count_lines(*texts: str) -> int:
@@ -141,7 +156,7 @@ def _is_settled(
     return any((passes[gate_id].seq or 0) > (first.seq or 0) for gate_id in passed_ids)
 
 
-def list_decisions(log: LogState, past: RunHistory) -> list[Decision]:
+def list_decisions(standing: Standing, log: LogState, past: RunHistory) -> list[Decision]:
     """Return the decisions behind the current verdicts, acceptances first, and the recoveries."""
     valid = log.historical
     current = (valid.get_displaced(record) or record for record in valid.records.values())
@@ -153,8 +168,13 @@ def list_decisions(log: LogState, past: RunHistory) -> list[Decision]:
             if first is not decision:
                 first.records = [*first.records, *decision.records]
                 first.times += decision.times
+    rows = [
+        Decision(note.name, f"attested the row {note.row}", [note.at], reason=note.text)
+        for item in standing.progress.items
+        if (note := item.statement)
+    ]
     latest_recoveries = {decision.action: decision for decision in _list_recovery_decisions(log)}
-    return [*merged.values(), *latest_recoveries.values()]
+    return [*merged.values(), *rows, *latest_recoveries.values()]
 
 
 def _list_gate_decisions(record: GateRecord, past: RunHistory) -> Iterator[Decision]:

@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any, Final
 
 from rke2_acceptance.cluster.queries.findings import Finding
+from rke2_acceptance.cluster.queries.runbook_limits import RAISED_LIMITS_FACT
 from rke2_acceptance.common.findings.verdicts import Verdict
 from rke2_acceptance.common.messages.text import format_count, join_abbreviated, shorten
 from rke2_acceptance.procedures.gates import find_gate
@@ -29,7 +30,7 @@ if TYPE_CHECKING:
 
     from rke2_acceptance.records.applylog.record import GateRecord
 
-_DETAIL_FACTS: Final = DRILL_FACTS | {"deviation", LEFT_OUT_CODES}
+_DETAIL_FACTS: Final = DRILL_FACTS | {"deviation", RAISED_LIMITS_FACT, LEFT_OUT_CODES}
 _MAX_LINES: Final = 4
 _MAX_QUOTED_LENGTH: Final = 110
 
@@ -68,8 +69,10 @@ def _describe_pass(record: GateRecord) -> list[str]:
     sentences = _get_sentences(record) or list(describe_facts(facts))
     if not sentences and not outage:
         sentences = _describe_responses(record)
+    raised = record.facts.get(RAISED_LIMITS_FACT)
     lines = [
         str(record.facts.get("deviation", "")) if DIGEST_FACT in facts else "",
+        f"Deviation: {raised}." if raised else "",
         *_limit_lines([f"warning: {format_value(warnings)}" if warnings else "", *sentences]),
         f"{outage[:1].upper()}{outage[1:]}." if outage else "",
         *describe_coverage(facts),

@@ -101,7 +101,8 @@ def test_the_drift_drill_passes_with_the_two_files_of_the_manual(tmp_path):
     ]
     scenario = tmp_path / "committed.yaml"
     scenario.write_text(json.dumps({"name": "committed", "healthy": True, "objects": objects}))
-    reports = pass_also(pass_all_before(tmp_path / "reports", Phase.G), "G.4", "G.7")
+    reports = pass_all_before(tmp_path / "reports", Phase.G)
+    pass_also(reports, "G.4", "G.7")
 
     run_on_site(reports, "--gate=G.6,G.9", "--authorize=lead", extra=[f"--scenario={scenario}"])
 

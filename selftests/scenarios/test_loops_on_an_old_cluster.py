@@ -44,9 +44,9 @@ def list_warned(reports, after=0):
 
 def test_a_gate_and_health_both_fail_for_a_loop_until_it_is_cleared(tmp_path):
     reports = pass_all_before(tmp_path / "reports", Phase.W)
-    loop = write_restarts(tmp_path / "loop.yaml", startedAt="now-6m", finishedAt="now-61s")
+    loop = write_restarts(tmp_path / "loop.yaml", startedAt="now-6m", finishedAt="now-80s")
     later = write_restarts(
-        tmp_path / "later.yaml", "now-5m", startedAt="now-6m", finishedAt="now-5m"
+        tmp_path / "later.yaml", "now-5m", startedAt="now-6m", finishedAt="now-320s"
     )
 
     for arguments in (["--gate=D2.agents"], ["health", "H17"]):
@@ -91,6 +91,6 @@ def test_neither_the_past_nor_the_drills_cause_a_warning(tmp_path):
         line for line in log_lines(reports) if (line["kind"], line.get("gate")) == ("step", "C.6")
     ]
     ended = steps[-1]["at"]
-    exits = write_restarts(tmp_path / "exit.yaml", startedAt=ended, finishedAt=ended)
+    exits = write_restarts(tmp_path / "exit.yaml", "now+20s", startedAt=ended, finishedAt=ended)
     for arguments in (["--gate=D2.agents"], ["health", "H17"]):
         assert "crash-looping" not in run_on_site(reports, *arguments, extra=[exits]).text

@@ -34,6 +34,8 @@ class FindingCode(StrEnum):
     """The finding quotes the error with which a program has failed."""
     VERSION_PIN = "version-pin"
     """A version differs from the one that the inventory pins."""
+    TOLERABLE = "tolerable"
+    """A cluster may have to run with this fault for a while, so its card offers `--accept`."""
     LOCKED = "locked"
     """Another run's lock or a latch forbids the drill."""
     CHANGE_NOTHING = "change-nothing"

@@ -47,7 +47,7 @@ def check_agent_restarts(
             restarts = count_restarts(pod, container) - earlier
             if restarts - 1 <= observer.cluster.limits.pod_restarts:
                 continue
-            ahead = observer.observer_for(NodeClocks).offsets([pod])[node.name]
+            ahead = observer.observer_for(NodeClocks).offsets([node.name])[node.name]
             last_exit, now = container.last_exit or StateDetails(), datetime.now(UTC) + ahead
             remaining = compute_time_to_clear(restarts, last_exit, container.started_at, now)
             message = (

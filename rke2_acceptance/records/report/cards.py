@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from enum import IntEnum, StrEnum
 from typing import TYPE_CHECKING, Final
@@ -23,7 +24,7 @@ from rke2_acceptance.records.applylog.explanations import (
 )
 from rke2_acceptance.records.applylog.findings import format_finding_headline, get_record_findings
 from rke2_acceptance.records.applylog.legacy_text import list_finding_entries
-from rke2_acceptance.records.applylog.state import history
+from rke2_acceptance.records.applylog.state import acceptances, history
 from rke2_acceptance.records.applylog.state.drills import UNDO_SUFFIX, build_drill_history
 from rke2_acceptance.records.report.evidence_order import (
     Evidence,
@@ -400,6 +401,8 @@ def _build_failure_card(
         follow_up["first"] = [f"{drill_advice.format_wait_advice(log)}: it may be the cause"]
     step = _format_rerun_advice(problem.records, log, format_command)
     follow_up["re-run" if is_suite_command(step) else "next"] = [step]
+    if options := _list_accept_options(problem.records, log):
+        follow_up["accept"] = [format_command(*options, "--operator=NAME")]
     footer = "" if first.was_cancelled else _format_stop_instruction(gate, log)
     return Card(status, gate_names, headline, rows, footer, problem.records, follow_up)
 
@@ -441,6 +444,21 @@ def _format_rerun_advice(
         if gate and drill_advice.needs_escalation(gate, record, log):
             return advice.CALL_LEAD_ADVICE
     return format_command(*build_options_to_repeat(records, runbook_gates, log.build_graph()))
+
+
+def _list_accept_options(records: Sequence[GateRecord], log: LogState) -> list[str]:
+    """Return `--accept` for each gate that has a tolerable fault, if the log would allow it now."""
+    options = []
+    for gate_id in unique_nonempty(
+        record.gate
+        for record in records
+        if any(finding.code == FindingCode.TOLERABLE for finding in get_record_findings(record))
+    ):
+        if gates.find_gate(gate_id):
+            with suppress(acceptances.AcceptanceRefusedError):
+                acceptances.list_records_to_accept(gate_id, log, log.build_graph())
+                options.append(f"--accept={gate_id}: REASON")
+    return options
 
 
 def _find_last_pass_times(log: LogState) -> dict[tuple[str | None, ...], str]:

@@ -10,10 +10,17 @@ from rke2_acceptance.operations.health.boots import was_disruption_planned
 from rke2_acceptance.operations.health.checks.pods import check_pods
 from rke2_acceptance.records.applylog.state.drills import RunningDrill
 from selftests.components.world import wetopi
-from selftests.operations.health.cluster_changes import WORKER, container, owned_by, pod, waiting
+from selftests.operations.health.cluster_changes import (
+    WORKER,
+    container,
+    fault,
+    owned_by,
+    pod,
+    waiting,
+)
 from selftests.operations.rolls.report.builders import build_roll
 
-SHORT_RUN = {"exitCode": 0, "reason": "Completed", "startedAt": "now-4m", "finishedAt": "now-1m"}
+SHORT_RUN = {"exitCode": 0, "reason": "Completed", "startedAt": "now-5m", "finishedAt": "now-2m"}
 OF_WEB = owned_by("ReplicaSet", "web-5d8f")
 
 
@@ -24,7 +31,7 @@ def looping(name="shop/web-1", restarts=40, started="now-1m", **last_run):
 
 
 def cleared(name="shop/web-1"):
-    return looping(name, restarts=3, startedAt="now-80s")
+    return looping(name, restarts=3, startedAt="now-140s")
 
 
 def test_a_workload_fails_once_and_says_when_its_last_container_is_cleared(lab):
@@ -44,11 +51,29 @@ def test_old_restarts_and_reboots_neither_warn_nor_cost_a_command(lab):
     pods = [
         looping(restarts=2),
         looping("shop/web-2", startedAt="now-9d"),
-        looping("shop/web-3", startedAt="now-15m", finishedAt="now-12m"),
+        looping("shop/web-3", finishedAt="now-70s"),
         looping("shop/web-4", exitCode=255, reason="Unknown"),
     ]
     assert lab.run("H17", *pods, parts=[check_pods]).codes == set()
     assert set(lab.requests) <= requests
+
+
+@pytest.mark.parametrize("ahead", [0, 1200, -1200])
+@pytest.mark.parametrize(("uptime", "codes"), [(60, {"H17.crash-loop shop/web"}), (660, set())])
+def test_the_age_of_a_run_is_measured_by_the_nodes_clock(lab, ahead, uptime, codes):
+    started, ended, began = (f"now{ahead - uptime - ago:+}s" for ago in (0, 300, 480))
+    changes = [
+        fault("clock-skew", host=WORKER, seconds=ahead),
+        looping(started=started, startedAt=began, finishedAt=ended),
+    ]
+    assert set(lab.run("H17", *changes, parts=[check_pods]).levels) == codes
+
+
+def test_one_crash_of_an_old_container_that_is_not_ready_yet_is_no_loop(lab):
+    states = {"state": {"running": {"startedAt": "now-1m"}}, "ready": False}
+    end = SHORT_RUN | {"exitCode": 1, "finishedAt": "now-70s"}
+    crashed = pod("shop/web-1", container(restarts=40, lastState={"terminated": end}, **states))
+    assert "H17.crash-loop" not in str(lab.run("H17", crashed, parts=[check_pods]).levels)
 
 
 def test_a_workload_that_fails_for_its_loop_gets_no_warning_as_well(lab):

@@ -26,6 +26,7 @@ from rke2_acceptance.records.applylog.state.acceptances import (
     list_records_to_accept,
 )
 from rke2_acceptance.records.applylog.state.gate_status import list_gate_statuses
+from rke2_acceptance.records.report.cards import build_problem_cards
 from rke2_acceptance.records.report.console import format_done_lines, format_status_lines
 from rke2_acceptance.records.report.findings import summarize_findings
 from rke2_acceptance.records.report.pages.render import write_log_page
@@ -92,6 +93,25 @@ def test_the_gates_that_protect_data_and_secrets_are_never_accepted(site):
     for gate_id in NEVER:
         site.measure(gate_id, "wrong")
         assert "could lose data" in site.accept(gate_id)
+
+
+@pytest.mark.parametrize(
+    ("gate_id", "code", "has_workers", "is_offered"),
+    [
+        ("C.4", FindingCode.TOLERABLE, True, True),
+        ("C.4", FindingCode.TOLERABLE, False, False),
+        ("C.4", "", True, False),
+        ("C.1", FindingCode.TOLERABLE, True, False),
+    ],
+)
+def test_a_card_offers_only_an_acceptance_that_works(
+    tmp_path, gate_id, code, has_workers, is_offered
+):
+    site = Site(tmp_path, has_workers=has_workers)
+    site.measure(gate_id, Finding("wrong", code=code))
+    (card,) = build_problem_cards([site.get_status(gate_id).record], site.ledger.read())
+    assert (f"--accept={gate_id}: REASON" in str(card.follow_up)) is is_offered
+    assert not (is_offered and site.accept(gate_id))
 
 
 def test_a_gate_of_a_user_is_not_accepted(site):

@@ -60,7 +60,26 @@ def _repeat_drift_details(findings: Sequence[Finding]) -> Sequence[Finding]:
     return [finding.copy_with(details=finding.details or details) for finding in findings]
 
 
+def _revert_toleration_details(findings: Sequence[Finding]) -> Sequence[Finding]:
+    """Return the findings of pods on servers, from when naming the taint's key excused a pod."""
+    current = "it tolerates the taint, but its namespace"
+    earlier = "it tolerates the taint only without naming its key, and its namespace"
+    return [
+        finding.copy_with(details=tuple(row.replace(current, earlier) for row in finding.details))
+        if any(current in row for row in finding.details)
+        else finding
+        for finding in findings
+    ]
+
+
 REWORDINGS: Final[Mapping[str, Sequence[_Revert]]] = {
+    "0.12.0": (
+        _revert_toleration_details,
+        Rewording(
+            r"(node `.+`) is not in the inventory, but has the address of \S+",
+            {"observed": r"\1 is registered but not in the inventory"},
+        ),
+    ),
     "0.11.0": (
         Rewording(
             r"(.*its `cluster-reset` is set)(?: together with `server`|, so RKE2 would either)"

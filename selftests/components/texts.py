@@ -7,7 +7,7 @@ recognize exactly these strings.
 import json
 
 from rke2_acceptance.cluster.inventory.loader import load_inventory
-from rke2_acceptance.cluster.queries.kube.pods import build_kubectl_pods_requests
+from rke2_acceptance.cluster.queries.kube.pods import Pods, build_kubectl_pods_requests
 from rke2_acceptance.common.workstation.installation import SUITE_DIR
 
 BASTION = "wetopi-ops01"
@@ -43,9 +43,9 @@ SHOW_KEEPALIVED = (
 FIND_CONFIG = "sudo -n find /etc/rancher/rke2 -maxdepth 1 -name config.yaml"
 PING = "ping -c 3 -W 2 10.72.0.20"
 GET_NODES = f"{KUBECTL} get nodes -o json"
-GET_PODS = build_kubectl_pods_requests(load_inventory(SUITE_DIR / "inventories" / "wetopi.yaml"))[
-    0
-].command
+_CLUSTER = load_inventory(SUITE_DIR / "inventories" / "wetopi.yaml")
+GET_PODS = build_kubectl_pods_requests(_CLUSTER)[0].command
+GET_STATIC_PODS = Pods.control_plane.first_requests(_CLUSTER)[0].command
 GET_API_SERVICE = f"{KUBECTL} get service kubernetes -n default -o json"
 GET_SYSTEM_DAEMONSETS = f"{KUBECTL} get daemonsets -n kube-system -o json"
 GET_NAMESPACE = f"{KUBECTL} get namespace kube-system -o json"

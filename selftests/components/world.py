@@ -39,6 +39,7 @@ from selftests.components.texts import (
     GET_NAMESPACE,
     GET_NODES,
     GET_PODS,
+    GET_STATIC_PODS,
     GET_SYSTEM_DAEMONSETS,
     GETENT,
     IDS,
@@ -225,6 +226,7 @@ def healthy(applied=CPS):
     pending = pod_object("coredns-abc", phase="Pending", owners=("ReplicaSet",))
     installer = pod_object("helm-install-x", first, phase="Succeeded", owners=("Job",))
     world.say(first, GET_PODS, Reply(items([*mirrors(applied), pending, installer])))
+    world.say(first, GET_STATIC_PODS, Reply(items(mirrors(applied))))
     for node in applied:
         _set_server_replies(world, node, applied)
     return world

@@ -7,10 +7,8 @@ from types import SimpleNamespace
 import pytest
 
 from rke2_acceptance.cluster.queries.findings import Finding, Level
-from rke2_acceptance.cluster.queries.kube.nodes import parse_nodes
 from rke2_acceptance.cluster.queries.subjects import Kind, Subject
 from rke2_acceptance.common.findings.verdicts import CheckFailedError
-from rke2_acceptance.components.nodes.readiness import list_pressure_warnings
 from rke2_acceptance.procedures.gates import Phase, get_gate
 from rke2_acceptance.records.applylog.health.results import (
     RESULTS,
@@ -43,19 +41,6 @@ def test_only_an_open_warning_with_a_subject_is_examined(changes, expected):
     warning = Finding("it is slow", code="H99.slow", level=Level.WARN, subjects=[AGENT])
     facts = {RESULTS: [serialize_finding(warning.copy_with(**changes))]}
     assert [finding.subjects for finding in list_warnings_to_examine(facts)] == expected
-
-
-@pytest.mark.parametrize(("status", "levels"), [("True", [Level.WARN]), ("False", [])])
-def test_a_node_under_pressure_gets_a_warning(status, levels):
-    conditions = [{"type": "DiskPressure", "status": status}]
-    node = {
-        "metadata": {"name": "agent-1", "uid": "1"},
-        "spec": {},
-        "status": {"conditions": conditions},
-    }
-    registered = parse_nodes(json.dumps({"kind": "NodeList", "items": [node]}))
-    warnings = list_pressure_warnings(registered, [SimpleNamespace(name="agent-1")])
-    assert [warning.level for warning in warnings] == levels
 
 
 def reboot_with_failing_agent(tmp_path, *options):

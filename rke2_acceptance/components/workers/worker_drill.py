@@ -20,10 +20,10 @@ from rke2_acceptance.components.control_plane.health import check_control_plane_
 from rke2_acceptance.components.nodes.readiness import (
     NodeHeartbeat,
     build_unregistered_finding,
-    check_no_unexpected_nodes,
     check_nodes_ready,
 )
 from rke2_acceptance.components.nodes.units import check_all_units_running
+from rke2_acceptance.components.nodes.unlisted import check_no_unexpected_nodes
 from rke2_acceptance.components.pods.system_components import (
     CILIUM_AGENT,
     check_no_pods_on_unknown_nodes,
@@ -112,7 +112,7 @@ class WorkerDrill(Drill):
         def check_nodes() -> Findings:
             nodes = self.heartbeats.for_all_nodes()
             return check_all(
-                lambda: check_no_unexpected_nodes(nodes.registered_names, cluster),
+                lambda: check_no_unexpected_nodes(nodes.registered, cluster),
                 lambda: check_nodes_ready(nodes.heartbeats, cluster.limits),
             )
 

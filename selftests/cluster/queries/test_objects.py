@@ -97,7 +97,9 @@ def test_the_ready_status_is_recorded_verbatim_and_not_checked(status):
     first = node_object(FIRST)
     conditions = [{"type": "Ready", "status": status}] if status else []
     first["status"]["conditions"] = [{"type": "NotReady", "status": "True"}, *conditions]
-    world = with_nodes(healthy(), first, *(node_object(name) for name in (*CPS[1:], "stranger")))
+    stranger = node_object("stranger")
+    stranger["status"]["addresses"][0]["address"] = "10.72.0.99"
+    world = with_nodes(healthy(), first, *map(node_object, CPS[1:]), stranger)
     outcome = expect(world, "C.4", "PASS")
     assert outcome.facts["nodes"] == {
         "ready": {FIRST: status or "absent", "rke-cp02": "False", "rke-cp03": "False"},
@@ -220,7 +222,8 @@ def test_a_toleration_does_not_excuse_a_pod_of_the_platform():
     [
         ("customer-4711", "ReplicaSet", [""], "FAIL"),
         ("customer-4711", "StatefulSet", ["", "node.kubernetes.io/not-ready"], "FAIL"),
-        ("customer-4711", "ReplicaSet", ["", "node-role.kubernetes.io/control-plane"], "PASS"),
+        ("customer-4711", "ReplicaSet", ["", "node-role.kubernetes.io/control-plane"], "FAIL"),
+        ("cert-manager", "ReplicaSet", ["node-role.kubernetes.io/control-plane"], "PASS"),
         ("customer-4711", "Job", [""], "PASS"),
         ("tigera-operator", "ReplicaSet", [""], "PASS"),
         ("cattle-monitoring-system", "StatefulSet", [""], "PASS"),
@@ -228,7 +231,7 @@ def test_a_toleration_does_not_excuse_a_pod_of_the_platform():
         ("own-operator", "ReplicaSet", [""], "PASS"),
     ],
 )
-def test_a_blanket_toleration_excuses_only_the_replicas_of_add_ons(namespace, owner, keys, verdict):
+def test_a_toleration_excuses_only_the_replicas_of_add_ons(namespace, owner, keys, verdict):
     spec = {"tolerations": [{"key": key, "operator": "Exists"} for key in keys]}
     world = world_with_pods(pod_object("web", CP, namespace, owners=(owner,), spec=spec))
     world.cluster = replace(world.cluster, platform_namespaces=("own-*",))

@@ -2,6 +2,7 @@
 
 import pytest
 
+from rke2_acceptance.cluster.queries.context import NARROWER_CLAIM
 from selftests.components.cilium.verdicts import expect
 from selftests.components.gate_runner import run_gate
 from selftests.components.installed import ENDPOINTS, endpoint
@@ -137,7 +138,9 @@ def test_with_endpoints_disabled_only_the_addresses_are_checked(world, has_defin
     expect(world, "E.6", "FAIL" if has_definition else "UNKNOWN")
 
     world.config["disable-endpoint-crd"] = "true"
-    assert "disabled" in expect(world, "E.6", "PASS").facts["remarks"][0]
+    facts = expect(world, "E.6", "PASS").facts
+    assert "disabled" in facts["remarks"][0]
+    assert "Cilium" not in facts[NARROWER_CLAIM] + facts["observed"]
 
     move_pod(world, "10.64.5.7")
     world.endpoints.clear()

@@ -125,7 +125,7 @@ def test_a_foreign_node_fails_at_once(world):
     world.nodes["ubuntu"]["metadata"]["name"] = "ubuntu"
     outcome = run_gate(world, "D2.nodes")
     assert (outcome.verdict, outcome.waited) == ("FAIL", 0.0)
-    assert "node `ubuntu` is registered but not in the inventory" in outcome.text
+    assert "node `ubuntu` is not in the inventory" in outcome.text
 
 
 def test_an_empty_node_list_fails(world):
@@ -171,3 +171,11 @@ def test_a_cordoned_worker_passes_with_a_warning(world, name, warning_count):
     world.nodes[name].setdefault("spec", {})["unschedulable"] = True
     warnings = run_gate(world, "D2.nodes").expect("PASS").facts.get("remarks", [])
     assert sum(f"{name} is cordoned" in warning for warning in warnings) == warning_count
+
+
+@pytest.mark.parametrize("condition", ["DiskPressure", "MemoryPressure", "PIDPressure"])
+@pytest.mark.parametrize(("status", "verdict"), [("True", "FAIL"), ("False", "PASS")])
+def test_a_node_under_pressure_fails(condition, status, verdict):
+    world = build_joined_world()
+    world.nodes[WORKER]["status"]["conditions"].append({"type": condition, "status": status})
+    run_gate(world, "D2.nodes").expect(verdict)

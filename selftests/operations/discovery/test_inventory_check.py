@@ -26,6 +26,14 @@ def test_the_default_lab_agrees_with_its_inventory(lab):
     assert lab.run("inventory").findings == []
 
 
+@pytest.mark.parametrize("check", ["inventory", "H16"])
+def test_a_node_under_a_second_name_is_not_advised_into_the_inventory(lab, check):
+    result = lab.run(check, fault("node-extra", name="ubuntu", address="10.72.0.41"))
+    (finding,) = (row for row in result.findings if row.code in {"H16.unlisted", "H37.node-added"})
+    assert "has the address of rke-platform01" in finding.observed
+    assert "node-name" in finding.hint
+
+
 def test_each_difference_is_a_finding(lab):
     result = lab.run(
         "inventory",

@@ -61,6 +61,16 @@ def test_an_accepted_first_hop_stays_accepted(expected, has_digests):
             Finding("the StorageClass uses the pool rbd", expected="expected kubernetes"),
             Finding("in storageclass.yaml, pool is 'rbd', expected 'kubernetes'"),
         ),
+        (
+            Finding(
+                "pod `shop/web` is on server-1",
+                details=["it tolerates the taint only without naming its key, and its namespace"],
+            ),
+            Finding(
+                "pod `shop/web` is on server-1",
+                details=["it tolerates the taint, but its namespace"],
+            ),
+        ),
         (Finding(INVALID_YAML), Finding(f"{INVALID_YAML}; found a tab in line 3")),
         (
             Finding(f"{INVALID_YAML}; found a tab in line 3: indent with spaces"),

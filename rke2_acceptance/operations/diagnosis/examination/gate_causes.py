@@ -37,6 +37,7 @@ from rke2_acceptance.components.etcd.members import EtcdMetrics
 from rke2_acceptance.components.nodes.api import Api, Readyz
 from rke2_acceptance.components.nodes.listeners import LOOPBACK
 from rke2_acceptance.components.nodes.server_ports import ServerPort, describe_blocked_port
+from rke2_acceptance.components.nodes.unlisted import find_aliases
 from rke2_acceptance.components.pods import system_components as pods
 from rke2_acceptance.components.vip.vip import Vip, VipStatus
 from rke2_acceptance.operations.diagnosis.examination.host_faults import (
@@ -348,11 +349,10 @@ def _add_registration_cause(
     name = host.node.name
     if isinstance(registered, Unknown) or name in registered.names:
         return
-    listed = {node.name for node in cluster.nodes}
     aliases = [
-        sanitize(item.name, _MAX_TEXT_LENGTH)
-        for item in registered.nodes
-        if item.name not in listed and str(host.node.address) in item.addresses
+        sanitize(alias, _MAX_TEXT_LENGTH)
+        for alias, node in find_aliases(registered.nodes, cluster).items()
+        if node.name == name
     ]
     if aliases and not causes.find([Cause.API_DOWN.on(name)]):
         finding = build_renamed_finding(host.node, aliases[0])

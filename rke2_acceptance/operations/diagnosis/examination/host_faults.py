@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from rke2_acceptance.cluster.inventory.cluster import Role
 from rke2_acceptance.cluster.queries.finding_codes import FindingCode
 from rke2_acceptance.cluster.queries.findings import Diagnose, Finding, Fix, split_into_findings
 from rke2_acceptance.cluster.queries.host.forwarding import (
@@ -21,6 +20,7 @@ from rke2_acceptance.cluster.queries.results import (
 )
 from rke2_acceptance.common.findings.causes import Cause
 from rke2_acceptance.common.findings.repairs import Effect
+from rke2_acceptance.components.nodes.unlisted import list_alias_diagnoses, list_alias_repairs
 
 if TYPE_CHECKING:
     from rke2_acceptance.cluster.inventory.cluster import Gateway, Node
@@ -91,19 +91,11 @@ def build_silent_kubelet_finding(node: RegisteredNode) -> Finding:
 
 def build_renamed_finding(node: Node, alias: str) -> Finding:
     """Return the finding for a node whose address belongs to a Node of another name."""
-    fix = []
-    # A server's name is also that of its etcd member, so it cannot simply be changed.
-    if node.role is Role.WORKER:
-        step = (
-            "Correct that worker's host name or `node-name`, and let it join again. Delete the "
-            "Node with the wrong name only once the right one is Ready."
-        )
-        fix.append(Fix(step, Effect.STOPS_NODE))
     return Finding(
         f"{node.name} is registered under the name `{alias}`",
         where=node.name,
         code=Cause.RENAMED,
         details=[f"that Node has its address {node.address}"],
-        diagnose=[f"on {node.name}: hostname; sudo grep -rl node-name /etc/rancher/rke2"],
-        fix=fix,
+        diagnose=list_alias_diagnoses(node),
+        fix=list_alias_repairs(node),
     )

@@ -13,6 +13,11 @@ from rke2_acceptance.cluster.queries.kube.lists import get_objects
 from rke2_acceptance.cluster.queries.kube.nodes import RegisteredNode
 from rke2_acceptance.common.findings.repairs import Effect
 from rke2_acceptance.common.messages.text import sanitize
+from rke2_acceptance.components.nodes.unlisted import (
+    describe_alias,
+    find_aliases,
+    list_alias_repairs,
+)
 from rke2_acceptance.operations.health import detection
 from rke2_acceptance.operations.health.api_findings import needs_api
 from rke2_acceptance.operations.health.detection import find_shared_endpoint, read_server_settings
@@ -85,8 +90,9 @@ def _check_nodes(ctx: HealthContext) -> Iterator[Finding]:
             yield _build_finding(
                 ctx, "node-gone", node.name, f"{node.name} {message}", symptom_of=causes
             )
+    aliases = find_aliases(reported.values(), ctx.cluster)
     for name in reported:
-        yield _build_finding(
+        finding = _build_finding(
             ctx,
             "node-added",
             name,
@@ -95,6 +101,10 @@ def _check_nodes(ctx: HealthContext) -> Iterator[Finding]:
             cause=f"unlisted node {name}",
             waivable_as=(("H16", "nodes"), ("H16", name), ("H16.unlisted", name)),
         )
+        if original := aliases.get(name):
+            fix = tuple(list_alias_repairs(original))
+            finding = finding.copy_with(observed=describe_alias(name, original), fix=fix)
+        yield finding
 
 
 def _compare_node(ctx: HealthContext, node: Node, reported: RegisteredNode) -> Iterator[Finding]:

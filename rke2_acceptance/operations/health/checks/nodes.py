@@ -15,6 +15,11 @@ from rke2_acceptance.common.findings.repairs import Effect
 from rke2_acceptance.common.messages.text import format_age
 from rke2_acceptance.components.nodes.kubelets import measure_age
 from rke2_acceptance.components.nodes.readiness import NOT_READY_TAINTS
+from rke2_acceptance.components.nodes.unlisted import (
+    describe_alias,
+    find_aliases,
+    list_alias_repairs,
+)
 from rke2_acceptance.operations.diagnosis import causes
 from rke2_acceptance.operations.diagnosis.state_rules import check_shared_addresses
 from rke2_acceptance.operations.health.api_findings import (
@@ -65,17 +70,23 @@ def check_nodes(ctx: HealthContext) -> Iterator[Finding]:
     yield from check_shared_addresses(nodes.values())
     for name in sorted(listed - nodes.keys()):
         yield _build_node_down_finding("H16.missing", name, "is not registered with the cluster")
+    aliases = find_aliases(nodes.values(), ctx.cluster)
     for name, node in nodes.items():
         if name not in listed:
             step = "Run the checks again" if ctx.cluster.discovered else "Add it to the inventory"
+            message = f"{name} is registered but not in the inventory"
+            fix = [Fix(f"{step}; until then it is checked through the API only.")]
+            # One of its two Nodes also fails: as missing, as NotReady, or for the shared address.
+            if original := aliases.get(name):
+                message, fix = describe_alias(name, original), list_alias_repairs(original)
             yield build_object_finding(
                 "H16.unlisted",
                 "node",
                 node.metadata,
-                f"{name} is registered but not in the inventory",
+                message,
                 level=Level.WARN,
                 urgency=Urgency.AT_RISK,
-                fix=(Fix(f"{step}; until then it is checked through the API only."),),
+                fix=fix,
                 cause=f"unlisted node {name}",
                 waivable_as=(("H16", "nodes"),),
             )

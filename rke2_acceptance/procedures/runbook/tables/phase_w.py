@@ -62,7 +62,8 @@ GATES: tuple[Gate, ...] = (
         requires=frozenset({Part.AGENTS}),
         extra_demands=(
             "rke2-agent is enabled, or it would not start again, and the node keeps its machine "
-            "ID and Node object, or it was replaced instead of rebooted."
+            "ID and Node object, or it was replaced instead of rebooted. The platform's pods that "
+            "were Ready on it must be Ready again, there or elsewhere."
         ),
         acceptable=True,
         keeps_history=False,

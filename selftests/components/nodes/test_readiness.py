@@ -120,12 +120,20 @@ def test_d5_checks_only_the_given_worker(world):
     assert run_gate(world, "D2.nodes").verdict == "FAIL"
 
 
-def test_a_foreign_node_fails_at_once(world):
+@pytest.mark.parametrize(
+    ("address", "text"),
+    [
+        ("10.72.0.99", "is registered but not in the inventory"),
+        ("10.72.0.21", "is not in the inventory, but has the address of rke-cp01"),
+    ],
+)
+def test_a_foreign_node_fails_at_once(world, address, text):
     world.nodes["ubuntu"] = node_object(NODES[0])
     world.nodes["ubuntu"]["metadata"]["name"] = "ubuntu"
+    world.nodes["ubuntu"]["status"]["addresses"][0]["address"] = address
     outcome = run_gate(world, "D2.nodes")
     assert (outcome.verdict, outcome.waited) == ("FAIL", 0.0)
-    assert "node `ubuntu` is not in the inventory" in outcome.text
+    assert f"node `ubuntu` {text}" in outcome.text
 
 
 def test_an_empty_node_list_fails(world):

@@ -793,10 +793,13 @@ H35.aggregated:
 
 H35.port-blocked:
   policy: []
+  accepted_with: [next.rejoin]
   meaning: >-
     A server listens on port 2379, 2380, 6443 or 9345, but a node that uses the port cannot open a
     new connection to it. Established connections hide this until something restarts.
-  limit: It warns if two attempts in a row fail.
+  limit: >-
+    It fails if two attempts in a row fail. Port 9345 only warns while that node reaches another
+    server's.
   repair: Allow the port in every firewall between the nodes before you restart any of them.
   effects: [harmless]
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Final
 
 from rke2_acceptance.cluster.queries.findings import Finding
 from rke2_acceptance.cluster.queries.host.units import Units, format_unit_hint
@@ -28,6 +28,9 @@ if TYPE_CHECKING:
     from rke2_acceptance.cluster.inventory.cluster import Node
     from rke2_acceptance.cluster.queries.findings import Findings
 
+_CORDON: Final = "node.kubernetes.io/unschedulable"
+"""The taint that Kubernetes adds to a cordoned node."""
+
 
 class Servers(Observer):
     """Queries whose answer about one server does not depend on reaching any particular other."""
@@ -49,12 +52,12 @@ class Servers(Observer):
         return {node: NodeState({**states[node].parts, **reported[node.name]}) for node in states}
 
     @query
-    def cordoned_nodes(self) -> Query[frozenset[str] | Unknown]:
-        """Return the names of the nodes that are cordoned."""
+    def cordoned_nodes(self) -> Query[dict[str, str] | Unknown]:
+        """Return the time of each cordon by its node's name. It is empty if the API has none."""
         states = yield self.service_states.subquery(())
         server = self._choose_api_server(states)
-        names: frozenset[str] | Unknown = yield or_unknown(self._query_cordoned(server))
-        return names
+        times: dict[str, str] | Unknown = yield or_unknown(self._query_cordoned(server))
+        return times
 
     @query
     def votes(self) -> Query[dict[str, bool]]:
@@ -75,12 +78,17 @@ class Servers(Observer):
         ready = (node for node in states if API_SERVER in states[node].healthy_parts)
         return next(ready, self.cluster.api_servers[0])
 
-    def _query_cordoned(self, server: Node) -> Query[frozenset[str]]:
+    def _query_cordoned(self, server: Node) -> Query[dict[str, str]]:
         """Ask one server's API for the cordoned nodes only, because a cluster may have many."""
         path = f"{RegisteredNode.path}?fieldSelector=spec.unschedulable%3Dtrue"
         request = KubeGet(path, self.cluster.limits.kubectl)
         result = yield read_api_on_server(self.cluster, server, request)
-        return objects.parse_response(result, parse_nodes).names
+        return {
+            node.name: next(
+                (taint.time_added or "" for taint in node.spec.taints if taint.key == _CORDON), ""
+            )
+            for node in objects.parse_response(result, parse_nodes).nodes
+        }
 
     def _query_services(self, node: Node) -> Query[NodeState]:
         """Query all services of one node at once."""

@@ -76,7 +76,6 @@ class Disruption:
     can_read_secrets: bool = True
     has_kubeconfig: bool = True
     probes_all_agents: bool = True
-    needs_etcd_ports: bool = False
     is_unknown_accepted: Callable[[str, Finding], bool] = lambda _name, _finding: False
     list_hosts_behind: Callable[[str], Iterable[str]] = lambda _name: ()
     record_observed: Callable[[str, Question], None] = lambda _sentence, _question: None

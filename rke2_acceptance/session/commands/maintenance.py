@@ -25,7 +25,7 @@ from rke2_acceptance.drills.node_return import RKE2, check_node_returned
 from rke2_acceptance.drills.notes import summarize_finding
 from rke2_acceptance.records.applylog.errors import LedgerError
 from rke2_acceptance.records.applylog.record import LineKind
-from rke2_acceptance.records.applylog.state.awaited_nodes import find_awaited_parts
+from rke2_acceptance.records.applylog.state.awaited_nodes import find_awaited_parts, find_leftovers
 from rke2_acceptance.records.applylog.state.drills import (
     UNDO_SUFFIX,
     find_running_drills,
@@ -33,6 +33,7 @@ from rke2_acceptance.records.applylog.state.drills import (
 )
 from rke2_acceptance.records.standing.commands import add_target_options, parse_target_options
 from rke2_acceptance.session import target
+from rke2_acceptance.session.changes.leftovers import check_cordons_undone
 from rke2_acceptance.session.leftovers import restore_drill, unfinished_drills
 from rke2_acceptance.session.leftovers.objects import may_be_running
 from rke2_acceptance.session.leftovers.unfinished_drills import (
@@ -150,6 +151,7 @@ def _clear_latch(run: Run, locks: DrillLocks, _decision: str) -> dict[str, Any]:
         cluster, run.client, workers, include_leftovers=False
     )
     problems = [*findings, *inconclusive, *_check_agents_of_drills(run)]
+    problems += check_cordons_undone(cluster, run.client, find_leftovers(run.ledger.read().lines))
     runs = dict.fromkeys(drill.run for drill in find_unfinished_drills(run.ledger.read().lines))
     problems += [f"run {other} is still running" for other in runs if may_be_running(run, other)]
     for drill in drills:

@@ -1,4 +1,4 @@
-"""Finds the second half of a procedure: the drill that may start what an earlier one stopped."""
+"""Finds the second half of a procedure: the drill that may undo what an earlier one has left."""
 
 from __future__ import annotations
 
@@ -22,14 +22,14 @@ def list_later_drill_ids(item: pytest.Item, run: Run) -> set[str]:
 
 
 def format_advice(item: pytest.Item, run: Run) -> str:
-    """Return how a drill that stops a node can pass."""
+    """Return how a drill that leaves a node stopped or out of service can pass."""
     gate = get_gate_or_check(item)
     assert gate is not None
     if gate_ids := _list_gates_to_second_half(gate, run):
         format_command = make_command_formatter(run.ledger.read())
         command = format_command(f"--gate={','.join(gate_ids)}", "--authorize=NAME")
-        return f"if {gate_ids[-1]} starts it, run both drills together: {command}"
-    return "start the node in this drill or in a later drill of the same run, and run it again"
+        return f"if {gate_ids[-1]} undoes the change, run both drills together: {command}"
+    return "make this drill, or a later drill of the same run, undo the change, and run it again"
 
 
 def _list_gates_to_second_half(first: Gate, run: Run) -> list[str]:

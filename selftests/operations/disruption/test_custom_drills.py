@@ -2,6 +2,8 @@
 
 import pytest
 
+from rke2_acceptance.cluster.queries.commands import KUBECTL
+from rke2_acceptance.cluster.queries.requests import KubeChange
 from rke2_acceptance.drills.disruptive_commands import list_drained_nodes
 from rke2_acceptance.drills.locks import DrillRefusedError
 from selftests.drills.refusals.harness import runbook_cluster
@@ -75,3 +77,75 @@ def test_a_teardown_cannot_repeat_a_refused_stop_while_the_obstacle_remains(lab)
     lab.on(THIRD, "systemctl start rke2-server")
     lab.pass_time()
     ways.announce_command(activity, SECOND, ways.RESTART)
+
+
+def send(activity, lab, *commands):
+    """Send each command to the second server as a plain drill does."""
+    for command in commands:
+        ways.announce_command(activity, SECOND, command)
+        lab.on(SECOND, command.replace("kubectl", KUBECTL))
+
+
+@pytest.mark.parametrize("is_cordoned_first", [False, True])
+def test_a_plain_drill_does_not_drain_the_last_agent(lab_with_agents, is_cordoned_first):
+    lab = lab_with_agents
+    cordon_other_agents(lab)
+    assert not ways.try_plain_drill(ways.DRAIN, lab, accepted={"next.nodes": "idle"}).refusals
+    activity = ways.start_plain_drill(lab, ways.Outcome())
+    if is_cordoned_first:
+        send(activity, lab, f"kubectl cordon {AGENT}")
+    with pytest.raises(DrillRefusedError, match="is the last agent"):
+        send(activity, lab, ways.DRAIN)
+
+
+def test_a_plain_drill_may_take_every_agent_out_of_service_itself(lab_with_agents):
+    lab = lab_with_agents
+    outcome = ways.Outcome()
+    activity = ways.start_plain_drill(lab, outcome)
+    cordon_other_agents(lab)
+    ways.announce_command(activity, SECOND, ways.DRAIN)
+    assert "is the last agent" in str(outcome.warnings)
+
+
+@pytest.mark.parametrize("command", [ways.STOP, "systemctl stop keepalived"])
+def test_the_only_holder_of_the_vip_goes_only_if_the_drill_has_stopped_the_others(lab, command):
+    activity = ways.start_plain_drill(lab, ways.Outcome())
+    inject(f"keepalived-stopped: {FIRST}, keepalived-stopped: {THIRD}", lab)
+    ways.announce_command(activity, SECOND, command)
+    (refusal,) = ways.try_plain_drill(command, lab).refusals
+    assert f"--accept='next.vip={SECOND}: REASON'" in refusal
+    assert not ways.try_plain_drill("systemctl restart keepalived", lab).refusals
+
+
+def test_an_agent_that_cannot_start_is_restarted_only_once_it_is_down(lab):
+    add_settings(lab, AGENT, "node-name: other")
+    restart = "systemctl restart rke2-agent"
+    activity = ways.start_plain_drill(lab, ways.Outcome())
+    with pytest.raises(DrillRefusedError, match="register as another node"):
+        ways.announce_command(activity, AGENT, restart)
+    ways.announce_command(activity, AGENT, "systemctl start rke2-agent")
+    assert not activity.may_have_left_changes
+    activity.guard.is_in_teardown = True
+    with pytest.raises(DrillRefusedError, match="was not sent"):
+        ways.announce_command(activity, AGENT, restart)
+    lab.on(AGENT, "systemctl stop rke2-agent")
+    assert not ways.try_plain_drill(restart, lab, target=AGENT).refusals
+
+
+def test_volumes_that_the_drills_own_drain_has_degraded_refuse_nothing(lab):
+    activity = ways.start_plain_drill(lab, ways.Outcome())
+    ways.announce_command(activity, SECOND, ways.DRAIN)
+    inject("longhorn-degraded", lab)
+    ways.announce_command(activity, AGENT, ways.REBOOT)
+    assert "is degraded" in str(ways.try_plain_drill(ways.DRAIN, lab).refusals)
+
+
+def test_a_plain_drills_cordon_and_timer_are_known_before_they_are_sent(lab):
+    activity = ways.start_plain_drill(lab, ways.Outcome())
+    ways.announce_command(activity, SECOND, f"kubectl cordon {AGENT}")
+    body = '{"spec": {"unschedulable": true}}'
+    activity.record_requests([KubeChange("PATCH", f"/api/v1/nodes/{THIRD}", 1.0, body)])
+    assert activity.guard.left_behind == [f"{AGENT} cordoned", f"{THIRD} cordoned"]
+    assert not activity.guard.has_timer
+    ways.announce_command(activity, SECOND, "systemd-run --on-active=60 /root/undo.sh")
+    assert activity.guard.has_timer

@@ -24,7 +24,9 @@ class LoggedServers(FakeServers):
         self.guard.measure_before_test()
         self.guard.is_repeat = is_repeat
         self.guard.awaited = awaited_nodes.find_awaited_parts(self.lines)
+        self.guard.logged_leftovers = awaited_nodes.find_leftovers(self.lines)
         if is_repeat:
+            self.guard.leftovers.resume(self.guard.logged_leftovers)
             self.guard.lost_earlier = awaited_nodes.find_lost_nodes(self.lines, "own.1")
 
     def lose(self, node):
@@ -40,8 +42,7 @@ class LoggedServers(FakeServers):
 @pytest.fixture
 def servers(monkeypatch):
     servers = LoggedServers()
-    monkeypatch.setattr(server_guard, "Servers", lambda *_: servers)
-    monkeypatch.setattr(server_guard, "Units", lambda *_: Mock(rke2=lambda _node: servers.unit))
+    servers.install(monkeypatch)
     servers.begin_run()
     return servers
 

@@ -1,5 +1,6 @@
 """A user's drill may take servers down on purpose, but never by accident."""
 
+from contextlib import nullcontext
 from dataclasses import replace
 from unittest.mock import Mock
 
@@ -13,7 +14,7 @@ from rke2_acceptance.components.etcd.members import EtcdMembers
 from rke2_acceptance.drills.disruptive_commands import CommandEffect
 from rke2_acceptance.drills.locks import DrillRefusedError
 from rke2_acceptance.drills.node_return import ETCD, NODE_OBJECT, RKE2, NodeState
-from rke2_acceptance.session.changes import server_guard
+from rke2_acceptance.session.changes import leftovers, server_guard
 from selftests.drills.refusals.harness import runbook_cluster
 
 FIRST, SECOND, THIRD = runbook_cluster().control_planes
@@ -30,15 +31,20 @@ class FakeServers:
         self.down = set()
         self.unreachable = set()
         self.deleted = set()
-        self.cordoned = frozenset()
+        self.out_of_service = {}
         self.boot_id = "old"
         self.unit = Mock(active="inactive")
 
     def states(self, agents):
         return {node: self._get_state(node) for node in (FIRST, SECOND, THIRD, *agents)}
 
-    def cordoned_nodes(self):
-        return self.cordoned
+    def install(self, monkeypatch):
+        monkeypatch.setattr(server_guard, "Servers", lambda *_: self)
+        monkeypatch.setattr(server_guard, "Units", lambda *_: Mock(rke2=lambda _node: self.unit))
+        keys = [(AGENT.name, leftovers.CORDON), (FIRST.name, leftovers.KEEPALIVED)]
+        monkeypatch.setattr(
+            leftovers, "read_states", lambda *_: dict.fromkeys(keys) | self.out_of_service
+        )
 
     def votes(self):
         return {node.name: self._is_voting(node) for node in (FIRST, SECOND, THIRD)}
@@ -65,18 +71,18 @@ class FakeServers:
 
     def _get_state(self, node):
         if node in self.unreachable:
-            return NodeState(dict.fromkeys([RKE2, ETCD], Unknown("no response")))
+            return NodeState(dict.fromkeys([RKE2, ETCD, NODE_OBJECT], Unknown("no response")))
         unit = ("RKE2 is stopped",) if node in self.down else ()
-        if node == AGENT:
-            return NodeState({RKE2: unit} | ({} if node in self.deleted else {NODE_OBJECT: ()}))
-        return NodeState({RKE2: unit, ETCD: () if self._is_voting(node) else ("no leader",)})
+        parts = {RKE2: unit} | ({} if node in self.deleted else {NODE_OBJECT: ()})
+        if node != AGENT:
+            parts[ETCD] = () if self._is_voting(node) else ("no leader",)
+        return NodeState(parts)
 
 
 @pytest.fixture
 def servers(monkeypatch):
     servers = FakeServers()
-    monkeypatch.setattr(server_guard, "Servers", lambda *_: servers)
-    monkeypatch.setattr(server_guard, "Units", lambda *_: Mock(rke2=lambda _node: servers.unit))
+    servers.install(monkeypatch)
     monkeypatch.setattr(servers.guard, "_read_boot_id", lambda _node: servers.boot_id)
     monkeypatch.setattr(servers.guard, "_check_obstacles", Mock())
     return servers
@@ -182,7 +188,24 @@ def test_a_node_that_was_started_unseen_is_awaited(servers, effect, active):
     servers.send(AGENT, effect)
     servers.down, servers.unit.active = {AGENT}, active
     guard.wait_for_servers(lambda *_: servers.down.clear())
-    assert guard.left_stopped == []
+    assert guard.left_behind == []
+
+
+@pytest.mark.parametrize(
+    ("effects", "has_timer", "is_awaited"),
+    [(["START", "STOP"], False, True), (["STOP"], True, True), (["STOP"], False, False)],
+    ids=["an earlier start", "a timer's script", "nothing"],
+)
+def test_a_stopped_node_is_awaited_if_a_timer_may_start_it(servers, effects, has_timer, is_awaited):
+    guard = servers.guard
+    limits = replace(guard.cluster.limits, peer_rejoin=60.0, vip_poll=0.001)
+    guard.cluster = replace(guard.cluster, limits=limits)
+    guard.measure_before_test()
+    guard.has_timer = has_timer
+    servers.send(AGENT, *effects)
+    servers.down = {AGENT}
+    with nullcontext() if is_awaited else pytest.raises(CheckFailedError):
+        guard.wait_for_servers(lambda *_: servers.down.clear())
 
 
 @pytest.mark.parametrize("node", [FIRST, AGENT])
@@ -237,29 +260,6 @@ def test_a_server_that_is_about_to_reboot_has_not_returned_yet(servers):
     guard.wait_for_servers(lambda *_: setattr(servers, "boot_id", "new"))
     assert servers.boot_id == "new"
     assert guard.warnings == []
-
-
-@pytest.mark.parametrize(
-    ("before", "after", "has_note"),
-    [
-        (frozenset(), frozenset({AGENT.name}), True),
-        (frozenset(), frozenset(), False),
-        (frozenset({AGENT.name}), frozenset({AGENT.name}), False),
-        (Unknown("no API"), frozenset({AGENT.name}), False),
-        (frozenset(), Unknown("no API"), False),
-    ],
-)
-def test_only_a_node_that_was_cordoned_during_the_test_gets_a_note(
-    servers, before, after, has_note
-):
-    servers.cordoned = before
-    servers.guard.measure_before_test()
-    servers.cordoned = after
-    servers.guard.wait_for_servers(Mock())
-    assert (
-        f"`kubectl uncordon {AGENT.name}`" in str(servers.guard.add_note.mock_calls)
-    ) is has_note
-    assert servers.guard.warnings == []
 
 
 @pytest.mark.parametrize(("boot_id", "has_note"), [("old", True), ("new", False)])
@@ -489,7 +489,7 @@ def test_the_latch_is_set_if_the_second_half_is_skipped(repository):
     repository.write(source)
     options = ("runbook/test_a.py", "-m", "drill", "--authorize=Ana")
     output = repository.run(*options, "--allow-skips", status=1)
-    assert "has left agent-1 stopped, and no later drill has started" in output
+    assert "has left agent-1 stopped, and no later drill has undone" in output
     assert "--clear-latch" in output
     repository.write(source.replace('@pytest.mark.skip(reason="not today")', ""))
     repository.run(*options)

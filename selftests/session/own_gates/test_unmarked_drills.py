@@ -1,4 +1,4 @@
-"""A test without the marker `drill` never stops, drains or cordons a node."""
+"""A test without the marker `drill` never takes a node, the VIP or an etcd member away."""
 
 from datetime import UTC, datetime
 from unittest.mock import Mock
@@ -59,6 +59,11 @@ def send(guard, command):
         "kubectl taint node agent-1 a=b:NoExecute",
         "kubectl taint node agent-1 a=b:NoSchedule",
         "ssh server-1 'kubectl drain agent-1'",
+        "sudo systemctl stop keepalived",
+        "ssh server-2 'sudo systemctl restart keepalived'",
+        "kubectl delete node agent-1",
+        "sudo rke2 server --cluster-reset",
+        "etcdctl member remove 1f",
     ],
 )
 def test_a_command_that_takes_a_node_out_of_service_is_refused(guard, command):
@@ -79,6 +84,8 @@ def test_a_command_that_takes_a_node_out_of_service_is_refused(guard, command):
         ("sudo -iu app systemctl stop rke2-server", True),
         ("sudo -g app -unobody reboot", True),
         ("sudo --user=app reboot", True),
+        ("systemctl stop keepalived", True),
+        ("sudo systemctl start keepalived", False),
         ("kubectl logs -n system-upgrade job/apply -c drain", False),
         ("kubectl -n drain get job cordon", False),
         ("kubectl cordon --help", False),

@@ -2,7 +2,8 @@
 
 A step's field `awaited` maps a node's name to its parts that were healthy before the drill.
 An empty list means that the node has returned. The field `left_stopped` names the nodes that the
-drill has stopped without trying to start them.
+drill has stopped without trying to start them. The latest field `leftovers` lists each cordon and
+each stopped keepalived that drills have left behind.
 """
 
 from collections.abc import Iterable
@@ -21,6 +22,22 @@ def find_awaited_parts(lines: Iterable[LogLine]) -> dict[str, frozenset[str]]:
             for name, parts in nodes.items():
                 awaited[name] = frozenset(map(str, parts if isinstance(parts, list) else ()))
     return {name: parts for name, parts in awaited.items() if parts}
+
+
+def find_leftovers(lines: Iterable[LogLine]) -> dict[tuple[str, str], str]:
+    """Return each leftover's state by its node and kind. A confirmed recovery ends them all."""
+    entries: list[object] = []
+    for line in lines:
+        logged = line.fields.get("leftovers")
+        if line.kind is LineKind.LATCH and line.fields.get("whole") is True:
+            entries = []
+        elif line.kind is LineKind.STEP and isinstance(logged, list):
+            entries = logged
+    return {
+        (str(entry.get("node")), str(entry.get("kind"))): str(entry.get("state", ""))
+        for entry in entries
+        if isinstance(entry, dict)
+    }
 
 
 def find_lost_nodes(lines: Iterable[LogLine], gate_id: str) -> set[str]:

@@ -1,0 +1,99 @@
+"""Measures the obstacles to a command of a plain drill, and refuses the command or warns."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, field
+from itertools import chain
+from typing import TYPE_CHECKING
+
+from rke2_acceptance.cluster.queries.findings import Finding, Level, format_findings, get_level
+from rke2_acceptance.drills.disruptive_commands import CommandEffect
+from rke2_acceptance.drills.health import DisruptionKind
+from rke2_acceptance.drills.locks import DrillRefusedError
+from rke2_acceptance.drills.safety import DISRUPTION_KINDS
+from rke2_acceptance.operations.disruption.assessment import Assessment, assess
+from rke2_acceptance.operations.disruption.model import Disruption, Question
+from rke2_acceptance.operations.disruption.policy import POLICIES, Caller
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
+
+    from rke2_acceptance.cluster.inventory.cluster import Cluster, Node
+    from rke2_acceptance.cluster.queries.findings import Findings
+    from rke2_acceptance.cluster.transport.remote_client import RemoteClient
+
+
+@dataclass
+class ObstacleCheck:
+    """Checks the commands of one test.
+
+    Attributes:
+        accepted: The reasons that `--accept` gives for obstacles.
+        list_excused: Returns the questions whose obstacles only warn after all. It measures, so it
+            is called only if there is an obstacle.
+    """
+
+    cluster: Cluster
+    client: RemoteClient
+    accepted: Mapping[str, str]
+    list_excused: Callable[[Node], Collection[Question]]
+    add_note: Callable[[str], object]
+    warn: Callable[[Finding], object]
+    _before_cordon: dict[Node, dict[Question, Findings]] = field(default_factory=dict)
+
+    def check(
+        self,
+        node: Node,
+        effects: Sequence[CommandEffect],
+        binding: Collection[Question],
+        *,
+        may_be_undo: bool,
+    ) -> None:
+        """Raise `DrillRefusedError` for an obstacle among the binding questions. Warn of others."""
+        questions = [Question.KILLALL, Question.MOUNTS, *binding] if may_be_undo else list(Question)
+        kinds = dict.fromkeys(filter(None, map(DISRUPTION_KINDS.get, effects)))
+        for kind in kinds:
+            assessment = self._assess(node, kind, questions)
+            assessment.refusals.update(self._before_cordon.get(node, {}))
+            action = "drains" if kind is DisruptionKind.DRAIN else "stops"
+            self._respond(node, assessment, binding, f"{action} {node.name}")
+        if kinds:
+            return
+        is_restart = CommandEffect.START_KEEPALIVED in effects
+        if CommandEffect.STOP_KEEPALIVED in effects and Question.VIP in binding and not is_restart:
+            assessment = self._assess(node, DisruptionKind.STOP, [Question.VIP])
+            self._respond(node, assessment, binding, f"stops keepalived on {node.name}")
+        if CommandEffect.CORDON in effects and Question.LAST_AGENT in binding:
+            # Once it is cordoned, the node no longer counts as the last agent that takes pods.
+            assessment = self._assess(node, DisruptionKind.DRAIN, [Question.LAST_AGENT])
+            self._before_cordon.setdefault(node, assessment.refusals)
+
+    def _assess(
+        self, node: Node, kind: DisruptionKind, questions: Iterable[Question]
+    ) -> Assessment:
+        """Ask those of the questions that apply to this disruption."""
+        list_hosts_behind = self.client.bastion.list_hosts_behind
+        disruption = Disruption([node], kind, list_hosts_behind=list_hosts_behind)
+        policy = {question: POLICIES[Caller.PLAIN_DRILL][question] for question in questions}
+        return assess(self.cluster, self.client, disruption, policy, self.accepted)
+
+    def _respond(
+        self, node: Node, assessment: Assessment, binding: Collection[Question], action: str
+    ) -> None:
+        """Refuse the command, or report everything that was found."""
+        refusals = assessment.refusals
+        # Broken settings make the script's effect unknown, and a repair must still run.
+        killall = refusals.get(Question.KILLALL, ())
+        if unsafe := [finding for finding in killall if get_level(finding) is Level.FAIL]:
+            raise DrillRefusedError(format_findings(unsafe))
+        if obstacles := [question for question in refusals if question in binding]:
+            excused = self.list_excused(node)
+            if found := [refusals[question] for question in obstacles if question not in excused]:
+                consequence = f"the command that {action} is refused"
+                raise DrillRefusedError(format_findings(chain.from_iterable(found), consequence))
+        for note in assessment.notes:
+            self.add_note(note)
+        for _, warning in assessment.warnings:
+            self.warn(warning)
+        for finding in chain.from_iterable(refusals.values()):
+            self.warn(Finding(finding))

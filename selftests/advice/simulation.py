@@ -112,6 +112,9 @@ class World:
         has_restored_snapshot: Whether a gated restore has brought a snapshot of this cluster back.
         members: For each server that was replaced or restored, the suffix of its etcd member.
         created: For each server that was replaced, when its Node was created.
+        replaced: For each node that a roll has replaced, the line at which the roll ended.
+        upgraded: The line at which the last upgrade ended.
+        approved: The marks of the rows at the last approval of this cluster, or None.
     """
 
     inventory: str = "wetopi.yaml"
@@ -131,6 +134,9 @@ class World:
     has_restored_snapshot: bool = False
     members: dict = field(default_factory=dict)
     created: dict = field(default_factory=dict)
+    replaced: dict = field(default_factory=dict)
+    upgraded: int = 0
+    approved: dict | None = None
     ledger: MemoryLedger = field(default_factory=MemoryLedger)
 
     @property

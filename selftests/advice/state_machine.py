@@ -29,8 +29,10 @@ from rke2_acceptance.records.report import console, run_summary
 from rke2_acceptance.records.report.pages import templating
 from rke2_acceptance.records.report.pages.render import RunHistory, render_log_page
 from rke2_acceptance.records.standing import advice
+from rke2_acceptance.records.standing.approvals import serialize_standing
 from rke2_acceptance.records.standing.decision import compute_standing
-from selftests.advice import restores
+from rke2_acceptance.records.standing.remaining import list_remaining_steps
+from selftests.advice import restores, rolls
 from selftests.advice.commands import Command, commands_in
 from selftests.advice.simulation import ALL_WORKERS, START, Session, World
 
@@ -47,6 +49,7 @@ DRILL_OUTCOMES = (
     "is cancelled",
     "is interrupted",
 )
+UNMEASURED_ROWS = ("reproducible", "performance", "dsr", "rollback")
 ADOPTIONS = (
     "'--adopt=b,c,f6,e,d=Ada: the operations log'",
     "'--adopt=b,c,e,d,d2=Ada: the operations log' '--adopt=f6=not done: Ada, no time'",
@@ -129,6 +132,20 @@ class StateMachine:
         ledger.append(LineKind.NOTE, name="Ada", text=f"note of line {len(ledger.lines)}.")
         assert format_views(self.log, ledger.now)[1] == before[1], "a note has changed a row"
 
+    def attest_row(self, row, withdraws=False):
+        self.world.ledger.append(
+            LineKind.NOTE, name="Ada", text="shown", row=row, withdraws=withdraws
+        )
+
+    def approve(self):
+        standing = compute_standing(self.log)
+        ledger = self.world.ledger
+        text = f"approval of line {len(ledger.lines)}."
+        fields = {"name": "Lead", "text": text, "approves": serialize_standing(standing, self.log)}
+        ledger.append(LineKind.NOTE, **fields)
+        self.world.approved = {row.claim: row.label for row in standing.rows}
+        assert "changed since: " not in format_views(self.log, ledger.now)[1], "it has changed"
+
     def get_status(self, key):
         return next(status for status in list_gate_statuses(self.log) if status.key == key)
 
@@ -180,6 +197,34 @@ class StateMachine:
             self.world.created[server.name] = self.world.ledger.now
             self.check("C.2")
 
+    def upgrade(self, end="completed"):
+        if self._add_roll("upgrade", self._list_joined_nodes(), end):
+            self.world.upgraded = len(self.world.ledger.lines)
+
+    def replace_with_roll(self, index):
+        nodes = self._list_joined_nodes()
+        node = nodes[index % len(nodes)]
+        if self._add_roll("replace", [node], "completed"):
+            self.world.replaced[node.name] = len(self.world.ledger.lines)
+            self.world.rename_members({node}.intersection(self.world.cluster.control_planes))
+            self.world.created[node.name] = self.world.ledger.now
+
+    def _list_joined_nodes(self):
+        cluster = self.world.cluster
+        return cluster.nodes if self.world.has_workers else cluster.control_planes
+
+    def _add_roll(self, kind, nodes, end):
+        """Log a roll unless it would be refused. It must make no drill or attestation due."""
+        if self.world.is_frozen or self.world.restore:
+            return False
+        self.check("C.2")
+        before = list_gate_statuses(self.log)
+        rolls.add_roll(self.world, kind, [node.name for node in nodes], end=end)
+        for old, new in zip(before, list_gate_statuses(self.log), strict=True):
+            if old.gate.needs_authorization or old.gate.attested:
+                assert new == old, f"a roll has changed {old.key}"
+        return True
+
     def restore_by_hand(self):
         self.world.restore_etcd()
         self.check("C.2")
@@ -227,6 +272,20 @@ class StateMachine:
         world.has_restored_snapshot &= is_restored
         self.restore_by_hand()
         assert is_restored or not self._list_met_rows(), "another cluster has inherited a row"
+        if not is_restored:
+            world.approved = None
+            self._assert_steps_are_those_of_a_new_cluster()
+
+    def _assert_steps_are_those_of_a_new_cluster(self):
+        # An open undo and the latch outlast the cluster, because they may be on the bastion.
+        if self.log.open_undos or self.log.undo_tracker.leftover_locks:
+            return
+        new = StateMachine(World(self.world.inventory, self.world.worker_count))
+        new.check("C.2")
+        assert self._list_steps() == new._list_steps(), "a rebuilt cluster gets other steps"
+
+    def _list_steps(self):
+        return list_remaining_steps(compute_standing(self.log), self.log)
 
     def wipe_and_restore(self):
         self.wipe(is_restored=True)
@@ -339,9 +398,7 @@ class StateMachine:
             screen = render_signed_part(log)
             status = "\n".join(console.format_status_lines(log, ledger.now, show_all=True))
             done_text = "\n".join(console.format_done_lines(log))
-        on_page = re.findall(
-            r'<b class="mark \w+">(.*?)</b>\s*<span>(.*?)(?: <span|</span>)', screen
-        )
+        on_page = re.findall(r'<b class="mark \w+">(.*?)</b>\s*<span>(.*?)</span>', screen)
         rows = [(html.unescape(claim), mark) for mark, claim in on_page]
         assert re.findall(r"(?m)^  (\S.*) \[([^][]+)]$", status.partition("Done:\n")[2]) == rows, (
             "`status` has other rows"
@@ -352,6 +409,9 @@ class StateMachine:
         )
         for state, claim, mark in done:
             assert (state == "met") is mark.startswith(("measured", "stated")), f"{claim} is {mark}"
+
+        self._assert_rows_have_seen_changes(standing)
+        self._assert_approval_is_shown(standing, screen, done_text)
 
         statuses = standing.statuses
         reasons = {
@@ -364,8 +424,41 @@ class StateMachine:
         )
         if not any(status.caveat == "not done" for status in statuses):
             assert "no time" not in screen, "what has been done since is quoted as not done"
-        notes = [line.fields["text"] for line in ledger.lines if line.kind is LineKind.NOTE]
-        assert all(text in screen for text in notes[-1:]), "the latest note is missing"
+        notes = [line.fields for line in ledger.lines if line.kind is LineKind.NOTE]
+        texts = [note["text"] for note in notes if "row" not in note]
+        assert all(text in screen for text in texts[-1:]), "the latest note is missing"
+
+    def _assert_rows_have_seen_changes(self, standing):
+        """Assert that no met row rests on a reading from before an upgrade or a replacement."""
+        met = (item for item in standing.progress.items if item.state is CriterionState.MET)
+        for proof in (proof for item in met for proof in item.evidence):
+            gate, record = get_gate(proof.gate), proof.record
+            if gate.drill or gate.creates or record.verdict is not Verdict.PASS:
+                continue
+            assert gate.phase is not Phase.C or record.seq > self.world.upgraded, (
+                f"a row rests on {proof.key} from before the upgrade"
+            )
+            for name, seq in self.world.replaced.items():
+                is_server = self.world.cluster.node(name) in self.world.cluster.control_planes
+                phases = {Phase.B, Phase.C} if is_server else {Phase.D}
+                has_read_it = gate.phase in phases or (gate.covered_role and not is_server)
+                assert not (has_read_it and record.node in {None, name} and record.seq < seq), (
+                    f"a row rests on {proof.key} from before the replacement of {name}"
+                )
+
+    def _assert_approval_is_shown(self, standing, screen, done_text):
+        """Assert that the page and `log dod` have the approval, and which rows have changed."""
+        signature = html.unescape(screen.partition('class="signature"')[2])
+        done_text = " ".join(done_text.partition("\n\n")[2].split())
+        for words in ("approved by lead", "changed since:", "another cluster runs here now"):
+            in_dod = words in done_text.lower().partition("rows met")[0]
+            assert (words in signature.lower()) is in_dod, f"only one view says: {words}"
+        if self.world.approved is None:
+            assert "Lead" not in signature or "another cluster" in signature, "an approval counts"
+            return
+        for row in standing.rows:
+            has_changed = row.label != self.world.approved[row.claim]
+            assert (f'changed since: "{row.claim}"' in done_text) is has_changed, row.claim
 
     def assert_views_agree(self):
         """Compare the console, `status`, `log dod` and the page, with and without a checkpoint."""
@@ -490,6 +583,10 @@ def draw_sequence(seed):
         (2, lambda: ("accept_failure", choose(checks))),
         (3, lambda: ("withdraw_acceptance", generator.randrange(10))),
         (1, lambda: ("note",)),
+        (2, lambda: ("approve",)),
+        (1, lambda: ("attest_row", choose(UNMEASURED_ROWS), generator.random() < 0.3)),
+        (1, lambda: ("upgrade", choose(["completed", "abandoned"]))),
+        (2, lambda: ("replace_with_roll", generator.randrange(6))),
         (1, lambda: ("adopt", choose(ADOPTIONS))),
         (1, lambda: ("add_worker",)),
         (0.3, lambda: ("join_workers_early",)),
@@ -502,9 +599,9 @@ def draw_sequence(seed):
         (0.5, lambda: ("save_checkpoint",)),
         (1, lambda: ("lose_connection", f"--gate={choose(checks)}")),
         (0.5, lambda: ("lose_connection", f"-m {choose(gates).phase.marker} --authorize=Grace")),
-        (0.3, lambda: (choose(["wipe_and_restore", "wipe_and_rebuild"]),)),
+        (0.5, lambda: (choose(["wipe_and_restore", "wipe_and_rebuild"]),)),
     ]
-    kinds = [(4, lambda: ("follow_advice",)), *generator.sample(kinds, 16)]
+    kinds = [(4, lambda: ("follow_advice",)), *generator.sample(kinds, 18)]
     weights, functions = zip(*kinds, strict=True)
     return start, [draw() for draw in generator.choices(functions, weights, k=STEPS)]
 

@@ -8,7 +8,8 @@ Each seed draws a sequence of 30 steps for the state machine, which asserts thes
 3. At the end, the commands that `status` prints all pass, repeat no drill in vain, and leave
    nothing open. A gated restore meets its rows only if it has brought a snapshot back.
 4. After each step, all views agree about each row, and the page's first screen quotes nothing that
-   was superseded.
+   was superseded. No row rests on a reading from before a roll that has upgraded or replaced its
+   node, and an approval names the rows that have changed. A rebuilt cluster gets a new one's steps.
 5. At every tenth end, a checkpoint changes no view.
 """
 

@@ -402,7 +402,7 @@ def build_roll_status_cards(log: LogState) -> list[Card]:
         logged = log.rolls.get_roll_of_run(run.id)
         roll = logged.build_state() if logged else None
         is_open = roll.is_open if roll else not is_checked_since
-        if not (logged and is_open):
+        if not (logged and is_open) or logged.id in log.rolls.earlier_ids:
             break
         failing = [
             hide_stored_steps(record)

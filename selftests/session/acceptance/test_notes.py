@@ -37,6 +37,30 @@ def test_a_note_stays_text_loses_its_secret_and_is_verified(tmp_path, capsys):
     assert applylog(["verify", f"--reports={tmp_path}"]) == 1
 
 
+def attest(reports, *arguments):
+    return begin(*arguments, "--lab", f"--reports={reports}", is_command=True)()
+
+
+def test_rows_are_attested_and_the_log_is_approved(tmp_path, capsys):
+    rows = ("--attest=DSR=captured", f"--attest=rollback=reverted; password='{SECRET}'")
+    assert "rollback proved [stated by Ada]" in attest(tmp_path, *rows, "--operator=Ada").text
+    assert note(tmp_path, "--approve", "reviewed", "--operator=Grace").status == 0
+    assert attest(tmp_path, "--attest=dsr=not done: a mistake", "--operator=Ada").status == 0
+    assert SECRET not in str(log_lines(tmp_path))
+    assert applylog(["dod", f"--reports={tmp_path}"]) == 1
+    text = capsys.readouterr().out
+    assert "Approved by Grace" in text
+    assert 'changed since: "DSR shown by packet capture" is tested by no gate' in text
+
+
+@pytest.mark.parametrize("others", [[], ["--operator=Ada", "--gate=0.3"]])
+def test_a_row_is_attested_with_a_name_and_without_gates(tmp_path, others):
+    result = attest(tmp_path, "--attest=dsr=captured", *others)
+    assert result.status == 4
+    assert "--attest='dsr=TEXT' --operator=NAME" in " ".join(result.text.split())
+    assert not list(tmp_path.glob("*/apply-log.jsonl"))
+
+
 @pytest.mark.parametrize(
     ("arguments", "message"),
     [
@@ -47,6 +71,8 @@ def test_a_note_stays_text_loses_its_secret_and_is_verified(tmp_path, capsys):
         (["rolled back", "--operator=Ada", "--gate=E.0,E.1"], "about one gate"),
         (["rolled back", "--operator=Ada", "--authorize=Ada"], "leave out --authorize"),
         (["rolled back", "--operator=Ada", "--ssh=rke-cp01"], "needs the cluster's inventory"),
+        (["--approve", "fine", "--operator=Ada"], "no apply log to approve"),
+        (["--approve", "fine", "--operator=Ada", "--gate=E.0"], "leave out --gate"),
     ],
 )
 def test_a_refused_note_records_nothing(tmp_path, arguments, message):

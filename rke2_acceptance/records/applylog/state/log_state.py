@@ -230,6 +230,8 @@ class LogState:
         for check in compact.expand_compact_line(line, self.checks):
             self._add_expanded_line(check)
         self._add_expanded_line(compact.strip_compact_line(line))
+        if line.seq == self.current.first_seen_seq:
+            self.rolls.replace_cluster(self.current.identity)
 
     def _update_done_date(self) -> None:
         """Record the date if the runs so far have met the Definition of Done for the first time."""

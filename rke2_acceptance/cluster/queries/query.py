@@ -117,9 +117,9 @@ class Observer:
     cluster: Cluster
     client: Client
 
-    def command_on(self, host: str, command: str) -> HostCommand:
+    def command_on(self, host: str, command: str, *, is_log: bool = False) -> HostCommand:
         """Return a request that runs `command` on `host` with the default command timeout."""
-        return HostCommand(host, command, self.cluster.limits.command)
+        return HostCommand(host, command, self.cluster.limits.command, is_log=is_log)
 
     def observer_for(self, observer_type: type[ObserverT]) -> ObserverT:
         """Return an observer of another type that uses the same cluster and client."""

@@ -6,13 +6,17 @@ contacting anything, and two gates that send the same request share one result.
 
 from __future__ import annotations
 
-import inspect
 import re
 import shlex
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Final, Protocol, Self, TypeAlias
 
 from rke2_acceptance.cluster.queries.findings import Diagnose, Finding
+from rke2_acceptance.cluster.queries.user_code import (
+    is_called_by_test,
+    is_called_by_user,
+    omit_arguments,
+)
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
 
 if TYPE_CHECKING:
@@ -21,6 +25,7 @@ if TYPE_CHECKING:
 
 
 SEE_EVIDENCE: Final = Diagnose("the report has the whole command")
+SEE_CONSOLE: Final = Diagnose("re-run with -vv to see the whole command and its output")
 _CHANGING_COMMAND: Final = re.compile(
     r"(?<![\w./-])(?:rm|mv|ln|mkdir|touch|tee|kill|reboot|systemd-run|cat >)"
     r"(?![\w.-])"
@@ -32,17 +37,23 @@ _CHANGING_COMMAND: Final = re.compile(
 """The ways in which the suite's own commands change a host or the cluster."""
 
 
-def _is_created_by_test() -> bool:
-    """Return whether the `HostCommand` that is being created was written outside this package."""
-    frame = inspect.currentframe()
-    while frame and (frame.f_globals is globals() or frame.f_code.co_name == "command_on"):
-        frame = frame.f_back
-    module = frame.f_globals.get("__name__", "") if frame else ""
-    return module.partition(".")[0] != __name__.partition(".")[0]
+@dataclass(frozen=True, slots=True, kw_only=True)
+class _Request:
+    """What decides how much of any request and its reply may be stored.
+
+    Attributes:
+        is_log: Whether the reply is a journal, a log file or a pod's log. Only its size is stored,
+            and its generated words are hidden in every quote.
+        is_private: Whether a user's test wrote the request. Only its program, its status and the
+            size of its output are stored.
+    """
+
+    is_log: bool = field(default=False, repr=False, compare=False)
+    is_private: bool = field(default_factory=is_called_by_user, repr=False, compare=False)
 
 
 @dataclass(frozen=True, slots=True)
-class HostCommand:
+class HostCommand(_Request):
     """A request to run a shell command on a host of the inventory.
 
     Attributes:
@@ -74,7 +85,13 @@ class HostCommand:
     is_unprivileged: bool = field(default=False, repr=False, compare=False)
     is_batched: bool = field(default=False, repr=False, compare=False)
     is_status_only: bool = field(default=False, repr=False)
-    is_from_test: bool = field(default_factory=_is_created_by_test, repr=False, compare=False)
+    is_from_test: bool = field(default_factory=is_called_by_test, repr=False, compare=False)
+
+
+def get_shown_command(request: HostCommand | KubeExec) -> str:
+    """Return the command line as a message or the log may have it."""
+    command = request.command if isinstance(request, HostCommand) else shlex.join(request.argv)
+    return omit_arguments(command) if request.is_private else command
 
 
 def only_reads(request: HostCommand) -> bool:
@@ -83,7 +100,7 @@ def only_reads(request: HostCommand) -> bool:
 
 
 @dataclass(frozen=True, slots=True)
-class ApiGet:
+class ApiGet(_Request):
     """A GET request to the Kubernetes API at an address that the admin host can reach.
 
     It uses the admin certificate in a server's rke2.yaml, and verifies the server's TLS
@@ -101,7 +118,7 @@ class ApiGet:
 
 
 @dataclass(frozen=True, slots=True)
-class TcpProbe:
+class TcpProbe(_Request):
     """A request to open a TCP connection from the admin host within `limit` seconds."""
 
     address: str
@@ -113,7 +130,7 @@ Headers: TypeAlias = tuple[tuple[str, str], ...]
 
 
 @dataclass(frozen=True, slots=True)
-class KubeGet:
+class KubeGet(_Request):
     """A request for one object or one complete list from the Kubernetes API.
 
     It goes to the cluster's API endpoint, with the kubeconfig that the inventory names or else a
@@ -139,7 +156,7 @@ class KubeGet:
 
 
 @dataclass(frozen=True, slots=True)
-class KubeChange:
+class KubeChange(_Request):
     """A write request to the Kubernetes API as the administrator. Only HTTP 429 is retried.
 
     Attributes:
@@ -160,7 +177,7 @@ class KubeChange:
 
 
 @dataclass(frozen=True, slots=True)
-class KubeExec:
+class KubeExec(_Request):
     """A request to run a command in a container, without stdin or a terminal.
 
     It uses the same endpoint and credential as a `KubeGet`.
@@ -195,7 +212,7 @@ def format_kube_request(request: Request) -> str:
     """Format a Kubernetes API request as one line, such as `GET /api/v1/nodes`."""
     if isinstance(request, KubeExec):
         target = f"exec {request.namespace}/{request.pod} -c {request.container}"
-        return f"{target} -- {shlex.join(request.argv)}"
+        return f"{target} -- {get_shown_command(request)}"
     assert isinstance(request, KubeGet | KubeChange)
     line = f"{'GET' if isinstance(request, KubeGet) else request.method} {request.path}"
     users = [value for name, value in request.headers or () if name.lower() == "impersonate-user"]
@@ -248,7 +265,7 @@ class CommandResult:
         host = self.request.host
         hint = Diagnose(f"on {host}: {self.request.command}")
         if not only_reads(self.request):
-            hint = SEE_EVIDENCE
+            hint = SEE_CONSOLE if self.request.is_private else SEE_EVIDENCE
         raise InconclusiveError(Finding(f"a command {problem}", where=host, hint=hint))
 
     @property

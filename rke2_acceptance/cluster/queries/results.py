@@ -17,14 +17,18 @@ from rke2_acceptance.cluster.queries.finding_codes import FindingCode
 from rke2_acceptance.cluster.queries.findings import Diagnose, Finding, Fix, Hint
 from rke2_acceptance.cluster.queries.preamble import BUNDLED_COMMAND_SUFFIX
 from rke2_acceptance.cluster.queries.requests import (
+    SEE_CONSOLE,
     SEE_EVIDENCE,
     CommandResult,
     HostCommand,
     NoResponse,
+    get_shown_command,
     only_reads,
 )
+from rke2_acceptance.cluster.queries.user_code import is_called_by_user
 from rke2_acceptance.common.findings.repairs import Effect
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
+from rke2_acceptance.common.messages.quotes import mask_quote
 from rke2_acceptance.common.messages.text import elide_error, redact_start, sanitize
 
 if TYPE_CHECKING:
@@ -209,7 +213,7 @@ def require_unique(
 def format_request(request: Request) -> str:
     """Format a host and its shortened command for a message. The evidence has the full one."""
     assert isinstance(request, HostCommand)
-    command = request.command.replace(KUBECTL, "kubectl")
+    command = get_shown_command(request).replace(KUBECTL, "kubectl")
     if len(command) > _MAX_COMMAND_LENGTH:
         command = redact_start(command, len(command))
     if len(command) > _MAX_COMMAND_LENGTH:
@@ -220,6 +224,8 @@ def format_request(request: Request) -> str:
 def build_rerun_hint(request: HostCommand) -> Diagnose:
     """Return the advice to repeat a command, which messages show only in a shortened form."""
     command = request.command
+    if request.is_private:
+        return SEE_CONSOLE
     if BUNDLED_COMMAND_SUFFIX in command:
         # Any command of the bundle may be at fault, so look for a host that is overloaded.
         return Diagnose(f"on {request.host}: uptime")
@@ -234,6 +240,9 @@ def excerpt(text: str) -> str:
 
     A long text is shortened in the middle, because an error usually ends with its reason.
     """
+    if is_called_by_user():
+        # The suite has not seen this text in a log or a message, so it has noted none of its words.
+        text = mask_quote(text)
     start = str(text).strip()[:_MAX_SCANNED_LENGTH].encode(errors="replace")
     if (redacted := withhold_user_fields(start)) != start:
         text = redacted.decode()
@@ -256,7 +265,8 @@ def stderr_reason(output: CommandResult) -> str:
     lines = output.stderr_lines or output.stderr_text.splitlines()
     relevant = [line for line in lines if not _NOISE_PATTERN.match(line)]
     unindented = [line for line in relevant if line[:1].strip()]
-    return excerpt((unindented or relevant or lines or [""])[-1])
+    reason = (unindented or relevant or lines or [""])[-1]
+    return excerpt(mask_quote(reason) if output.request.is_private else reason)
 
 
 def format_exit_status(output: CommandResult) -> str:
@@ -354,7 +364,9 @@ def require_success(result: Result) -> CommandResult:
             output,
             f"{_get_program_name(output)} failed",
             detail,
-            Diagnose("the report has the whole command and its output"),
+            SEE_CONSOLE
+            if output.request.is_private
+            else Diagnose("the report has the whole command and its output"),
             code=FindingCode.PROGRAM_ERROR if output.stderr_text.strip() else "",
         )
     return output
@@ -376,13 +388,14 @@ def parse_stdout(output: CommandResult, parse: Callable[[str], T], *, quote: boo
     try:
         return parse(text)
     except ParseError as error:
-        quotation = f", got {excerpt(text)}" if quote else ""
+        is_private = output.request.is_private
+        quotation = f", got {excerpt(text)}" if quote and not is_private else ""
         detail = f"printed unexpected output: {error}{quotation}"
         raise _inconclusive_error(
             output,
             f"{_describe_output(output)} could not be parsed",
             detail,
-            build_rerun_hint(output.request) if quote else SEE_EVIDENCE,
+            build_rerun_hint(output.request) if quote or is_private else SEE_EVIDENCE,
         ) from None
 
 
@@ -395,7 +408,7 @@ def _describe_output(output: CommandResult) -> str:
 
 def _get_program_name(output: CommandResult) -> str:
     """Return the name of the program that ran, or `a command` for a compound command."""
-    match = _PROGRAM_PATTERN.fullmatch(output.request.command)
+    match = _PROGRAM_PATTERN.fullmatch(get_shown_command(output.request))
     return match[1] if match else "a command"
 
 
@@ -410,7 +423,7 @@ def _inconclusive_error(
 ) -> InconclusiveError:
     """Build an `InconclusiveError` about a command, with the command and `detail` as details."""
     host, detail_line = output.request.host, f"{format_request(output.request)} {detail}"
-    command = output.request.command
+    command = get_shown_command(output.request)
     is_shortened = len(command) > _MAX_COMMAND_LENGTH
     return InconclusiveError(
         Finding(

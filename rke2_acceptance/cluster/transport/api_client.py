@@ -34,6 +34,7 @@ from rke2_acceptance.cluster.queries.requests import (
     format_kube_request,
 )
 from rke2_acceptance.cluster.queries.results import ParseError
+from rke2_acceptance.cluster.queries.user_code import is_user_test_running
 from rke2_acceptance.cluster.transport.gate_reader import validate_api_response
 from rke2_acceptance.cluster.transport.kube import bastion_kubeconfig
 from rke2_acceptance.cluster.transport.kubeconfig_client import ONLY_A_KUBECONFIG, KubeconfigClient
@@ -247,8 +248,8 @@ class _PoolManager:
         ):
             self._raise_inconclusive(request, unsupported)
         reader = self.get_reader()
-        if reader and _is_plain_read(request, request_headers):
-            return _read_for_gate(reader, KubeGet(request.path, request.limit, slim=True))
+        if reader and isinstance(request, KubeGet) and _is_plain_read(request, request_headers):
+            return _read_for_gate(reader, replace(request, slim=True, headers=None))
         response = self._send(request)
         if _is_inconclusive(response, impersonating="Impersonate-User" in request_headers):
             observed = f"the Kubernetes API returned HTTP {response.status}"
@@ -300,9 +301,12 @@ class _PoolManager:
         forwarded_headers = tuple(
             pair for pair in headers.items() if pair[0].lower() not in transport_headers
         )
+        is_private = is_user_test_running()
         if method == "GET":
-            return KubeGet(path, limit, secret, headers=forwarded_headers)
-        return KubeChange(method, path, limit, body, secret, headers=forwarded_headers)
+            return KubeGet(path, limit, secret, headers=forwarded_headers, is_private=is_private)
+        return KubeChange(
+            method, path, limit, body, secret, headers=forwarded_headers, is_private=is_private
+        )
 
     def _find_refusal_reason(
         self, request: KubeGet | KubeChange, url: str, headers: HTTPHeaderDict, *, has_form: bool
@@ -380,11 +384,10 @@ class _PoolManager:
                 json.loads(document, object_hook=register_fields)
 
 
-def _is_plain_read(request: KubeGet | KubeChange, headers: HTTPHeaderDict) -> bool:
+def _is_plain_read(request: KubeGet, headers: HTTPHeaderDict) -> bool:
     """Return whether the request means the same as the one that an observer sends for its path."""
     return (
-        isinstance(request, KubeGet)
-        and not (request.secret or _is_watch(request.path))
+        not (request.secret or _is_watch(request.path))
         and {name.lower() for name in headers} <= {"accept", "user-agent"}
         and headers.get("Accept") == "application/json"
     )

@@ -5,9 +5,11 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any
 
 from rke2_acceptance.cluster.queries.findings import NO_HINT, Finding, Fix, Hint
+from rke2_acceptance.cluster.queries.requests import get_shown_command
 from rke2_acceptance.cluster.queries.results import build_rerun_hint
 from rke2_acceptance.common.findings.repairs import Effect
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
+from rke2_acceptance.common.messages.quotes import mask_quote
 from rke2_acceptance.common.messages.text import join_lines, sanitize
 
 if TYPE_CHECKING:
@@ -169,10 +171,12 @@ def build_command_error(
 
     An example of the message is `rke-cp01: a command timed out after 5 s`.
     """
+    if request.is_private:
+        problem, details = mask_quote(problem), tuple(map(mask_quote, details))
     observed = f"{request.host}: a command {problem}"
     return TransportError(
         observed,
-        format_command(request.command),
+        format_command(get_shown_command(request)),
         *details,
         where=request.host,
         hint=hint or build_rerun_hint(request),

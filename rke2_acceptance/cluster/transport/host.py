@@ -15,6 +15,7 @@ from testinfra.modules.socket import LinuxSocketSS
 from rke2_acceptance.cluster.queries.findings import NO_HINT, Finding, Fix
 from rke2_acceptance.cluster.queries.host.files import read_file_stat
 from rke2_acceptance.cluster.queries.requests import WORKSTATION, HostCommand
+from rke2_acceptance.cluster.queries.user_code import is_user_test_running
 from rke2_acceptance.cluster.transport.backend import BastionBackend
 from rke2_acceptance.cluster.transport.errors import (
     CommandFailedError,
@@ -67,7 +68,8 @@ def _unexpected_exit_error(result: CommandResult) -> TransportError:
     stderr = result.stderr_bytes.decode(errors="replace").strip()
     denied = "denied" in stderr or "not permitted" in stderr
     hint = Fix("run it inside `with host.sudo():`") if denied else NO_HINT
-    request = HostCommand(result.backend.hostname, result.command.decode(), 0, is_from_test=True)
+    host, command = result.backend.hostname, result.command.decode()
+    request = HostCommand(host, command, 0, is_from_test=True, is_private=is_user_test_running())
     error = build_command_error(
         request, f"exited with status {result.rc}", to_printable_line(stderr), hint=hint
     )

@@ -88,7 +88,9 @@ def _bundle_commands(requests: Sequence[HostCommand]) -> HostCommand:
     command = "".join(request.command + BUNDLED_COMMAND_SUFFIX for request in requests)
     limit = 2 * max(request.limit for request in requests)
     has_secret = any(request.secret for request in requests)
-    return HostCommand(requests[0].host, command, limit, secret=has_secret, is_literal=True)
+    is_private = any(request.is_private for request in requests)
+    host = requests[0].host
+    return HostCommand(host, command, limit, has_secret, is_literal=True, is_private=is_private)
 
 
 @without_traceback

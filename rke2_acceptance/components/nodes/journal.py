@@ -113,7 +113,7 @@ def _build_journal_command(cluster: Cluster, node: Node, since: int) -> HostComm
     # Without --all, messages over 4096 bytes are printed as null, and panics are that long.
     command = f"sudo -n journalctl -u {RKE2_SERVER_UNIT} --since=@{since} -o json --all --no-pager"
     command += " --output-fields=MESSAGE,_SYSTEMD_UNIT,_SYSTEMD_INVOCATION_ID"
-    return HostCommand(node.name, command, cluster.limits.command)
+    return HostCommand(node.name, command, cluster.limits.command, is_log=True)
 
 
 def _build_etcd_log_command(cluster: Cluster, node: Node) -> HostCommand:
@@ -130,7 +130,7 @@ def _build_etcd_log_command(cluster: Cluster, node: Node) -> HostCommand:
     )
     pipelines = "".join(f"gzip -cdf $f | {line_filter}; " for line_filter in filters)
     command = f"sudo -n sh -c 'for f in {files}; do {pipelines}done | tail -c {MAX_ETCD_LOG_BYTES}'"
-    return HostCommand(node.name, command, cluster.limits.command)
+    return HostCommand(node.name, command, cluster.limits.command, is_log=True)
 
 
 def parse_epoch_timestamp(text: str) -> float:

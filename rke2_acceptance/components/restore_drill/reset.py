@@ -98,9 +98,8 @@ class ClusterResets(Observer):
     @query
     def reset_run(self, node: Node, run: str) -> Query[ResetRun]:
         """Return the unit and output of a run's reset. A missing output file counts as empty."""
-        tail = self.command_on(
-            node.name, f"sudo -n tail -c {MAX_OUTPUT_BYTES} {get_reset_stderr_path(run)}"
-        )
+        command = f"sudo -n tail -c {MAX_OUTPUT_BYTES} {get_reset_stderr_path(run)}"
+        tail = self.command_on(node.name, command, is_log=True)
         unit, result = yield (
             self.observer_for(DrillUnits).step_unit.subquery(node, get_reset_unit_name(run)),
             tail,

@@ -391,7 +391,7 @@ class Drains(Observer):
 def build_unit_output_request(observer: Observer, node: Node, unit_name: str) -> HostCommand:
     """Return the command that reads the journal of a step's unit, named without its suffix."""
     command = f"sudo -n journalctl -u {unit_name}.service -o json --all --no-pager"
-    return observer.command_on(node.name, command)
+    return observer.command_on(node.name, command, is_log=True)
 
 
 def read_unit_output(

@@ -167,7 +167,9 @@ def _query_namespace_count(ctx: Context, server: Node) -> Query[int]:
 
 def _query_founding_line(ctx: Context, server: Node) -> Query[str]:
     """Return the line with which the server last founded a cluster, if its journal has one."""
-    result = yield HostCommand(server.name, _FOUNDING_COMMAND, ctx.limits.command, secret=True)
+    result = yield HostCommand(
+        server.name, _FOUNDING_COMMAND, ctx.limits.command, secret=True, is_log=True
+    )
     entries = parse_stdout(require_success(result), parse_journal, quote=False)
     if not entries:
         return ""

@@ -134,7 +134,7 @@ class RestoreObserver(Observer):
     def reset_output(self, server: Node, path: str) -> Query[str]:
         """Return the end of the file to which a reset has logged, or "" if there is none."""
         script = f"[ ! -e {path} ] || tail -c {MAX_OUTPUT_BYTES} {path}"
-        result = yield build_root_request(self.cluster, server, script)
+        result = yield replace(build_root_request(self.cluster, server, script), is_log=True)
         return require_success(result).stdout.decode(errors="replace")
 
     def _read_off_servers(self, attempt: Attempt, observation: Observation) -> Query[Observation]:

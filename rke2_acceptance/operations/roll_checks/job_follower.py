@@ -173,7 +173,8 @@ def _read_log_tail(roll: RollContext, pod: PodObject, container: str) -> Query[l
     """Return the last lines of a container's log, or None while its kubelet is unreachable."""
     path = PodObject.path_of(quote(pod.name, safe=""), quote(pod.namespace, safe=""))
     options = f"container={quote(container, safe='')}&tailLines={_LOG_LINES}"
-    result = yield KubeGet(f"{path}/log?{options}&limitBytes={_LOG_BYTES}", roll.limits.api_request)
+    path += f"/log?{options}&limitBytes={_LOG_BYTES}"
+    result = yield KubeGet(path, roll.limits.api_request, is_log=True)
     if not isinstance(result, HttpResponse) or result.status != 200:
         return None
     lines = result.body.decode(errors="replace").splitlines()[-_LOG_LINES:]

@@ -8,6 +8,7 @@ import pytest
 
 from rke2_acceptance.cluster.transport.errors import CommandFailedError
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
+from rke2_acceptance.common.messages.quotes import mask_quote
 from rke2_acceptance.session.checks import error_messages, execution, subprocesses
 from rke2_acceptance.session.marks import CUSTOM_CHECK
 from rke2_acceptance.session.outcomes import RunInterruptedError, SkippedError
@@ -44,6 +45,7 @@ def pytest_runtest_makereport(
         _set_error(call, query_error)
     else:
         reason = subprocesses.hide_in_message(_format_skip_reason(error, xfail_reason), error)
+        reason = mask_quote(reason)
         allowed = item.config.option.rke2_allow_skips and item.stash[CUSTOM_CHECK].deferrable
         _set_error(call, SkippedError(reason, allowed=allowed, has_failed=xfail_reason is not None))
         report.longrepr = (str(item.path), 0, reason)

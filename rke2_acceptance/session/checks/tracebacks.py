@@ -17,7 +17,7 @@ import pytest
 
 from rke2_acceptance.common.findings.verdicts import INTERNAL_PACKAGES
 from rke2_acceptance.common.messages.text import shorten
-from rke2_acceptance.session.checks import subprocesses
+from rke2_acceptance.session.checks import console_details, subprocesses
 from rke2_acceptance.session.checks.assertion_tracing import is_library_file
 from rke2_acceptance.session.output.sanitize import sanitize_output_line
 
@@ -130,7 +130,11 @@ def add_raising_source(config: pytest.Config, cards: Sequence[Card]) -> list[Car
 
 
 def format_requested_tracebacks(config: pytest.Config) -> Iterator[str]:
-    """Yield the source of all frames if the command line asks for it. `addopts` does not count."""
+    """Yield the details of `-vv`, and the source of all frames if the command line asks for it.
+
+    For the source, `addopts` does not count.
+    """
+    yield from console_details.format_details(config)
     option = config.option
     is_typed = any(word.startswith(("--tb", "--full")) for word in config.invocation_params.args)
     if not (is_typed and (option.tbstyle in _STYLES_WITH_SOURCE or option.fulltrace)):

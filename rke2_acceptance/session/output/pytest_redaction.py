@@ -15,6 +15,7 @@ import pytest
 from _pytest.config import ConftestImportFailure
 from _pytest.junitxml import xml_key
 
+from rke2_acceptance.common.messages.quotes import mask_quote
 from rke2_acceptance.records.applylog.redaction.redact import REDACTOR, is_secret_field
 from rke2_acceptance.records.applylog.redaction.secret_names import REDACTED_MARKER
 from rke2_acceptance.session.checks.subprocesses import remember_failed_processes
@@ -138,7 +139,7 @@ class _RedactionPlugin:
     def pytest_warning_recorded(self, warning_message: warnings.WarningMessage) -> None:
         """Redact secrets from a warning before pytest displays it."""
         text = str(warning_message.message)
-        if (cleaned := sanitize_output(text)) != text:
+        if (cleaned := _mask_printed(text)) != text:
             warning_message.message = cleaned
 
     @pytest.hookimpl(tryfirst=True)
@@ -174,7 +175,7 @@ def _redact_console(config: pytest.Config) -> None:
 
 def _redact_log_handler(handler: logging.Handler) -> None:
     """Make the logging handler redact secrets from every record that it formats."""
-    vars(handler)["format"] = lambda record: sanitize_output(type(handler).format(handler, record))
+    vars(handler)["format"] = lambda record: _mask_printed(type(handler).format(handler, record))
 
 
 def _redact_cache(cache: pytest.Cache) -> None:
@@ -203,7 +204,12 @@ def _redact_report(report: pytest.TestReport | pytest.CollectReport) -> None:
             report.longrepr = cleaned
     if reason := getattr(report, "wasxfail", ""):
         vars(report)["wasxfail"] = sanitize_output(reason)
-    report.sections = [(title, sanitize_output(text)) for title, text in report.sections]
+    report.sections = [(title, _mask_printed(text)) for title, text in report.sections]
+
+
+def _mask_printed(text: str) -> str:
+    """Return what a test has printed, logged or warned of, which may be anything that it read."""
+    return mask_quote(sanitize_output(text))
 
 
 def _redact_property(name: str, value: object) -> tuple[str, object]:

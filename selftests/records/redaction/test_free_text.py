@@ -1,6 +1,7 @@
 """A log or a message is stored only as a card's quote, and no quote has a generated word."""
 
 import json
+import re
 from datetime import UTC, datetime
 
 import pytest
@@ -14,9 +15,9 @@ from rke2_acceptance.cluster.queries.requests import (
     KubeGet,
 )
 from rke2_acceptance.cluster.queries.results import excerpt
-from rke2_acceptance.common.messages import random_words
+from rke2_acceptance.common.messages import quotes, random_words
+from rke2_acceptance.common.workstation.installation import PACKAGE_DIR
 from rke2_acceptance.components.nodes import journal
-from rke2_acceptance.components.vip.fault_state import JOURNAL_COMMAND
 from rke2_acceptance.operations.diagnosis.examination.reduction import format_quote
 from rke2_acceptance.records.applylog.evidence import build_evidence
 from rke2_acceptance.records.applylog.redaction.redact import redact
@@ -32,17 +33,18 @@ MACHINE_ID = "5c1e7a9b3d2f4e6a8b0c1d3e5f7a9b2c"
 @pytest.fixture(autouse=True)
 def _nothing_is_noted(monkeypatch):
     monkeypatch.setattr(random_words, "_noted_words", set())
+    monkeypatch.setattr(quotes, "_noted_urls", set())
     monkeypatch.setattr(random_words, "_known_words", set())
 
 
-def command(line, stdout="", stderr=""):
-    request = HostCommand("rke-cp01", line, 1)
+def command(line, stdout="", stderr="", **options):
+    request = HostCommand("rke-cp01", line, 1, **options) if isinstance(line, str) else line
     return CommandResult(request, 0, stdout.encode(), stderr.encode(), datetime.now(UTC), 0)
 
 
-def response(path, body, status=200):
+def response(path, body, status=200, **options):
     text = body if isinstance(body, str) else json.dumps(body)
-    return HttpResponse(KubeGet(path, 1), status, text.encode(), datetime.now(UTC), 0)
+    return HttpResponse(KubeGet(path, 1, **options), status, text.encode(), datetime.now(UTC), 0)
 
 
 def write_entry(message):
@@ -55,17 +57,12 @@ def store(result):
 
 
 CONDITIONS = {"status": {"conditions": [{"type": "Ready", "message": LINE}]}}
+JOURNAL = journal._build_journal_command(wetopi(), wetopi().nodes[0], 0)
 REPLIES = {
-    "journal": command(JOURNAL_COMMAND, write_entry(LINE)),
-    "journal with colours": command(JOURNAL_COMMAND, write_entry(list(f"\x1b[0m {LINE}".encode()))),
-    "kernel": command("sudo -n journalctl -k -o cat", LINE),
-    "etcd": command(journal._build_etcd_log_command(wetopi(), wetopi().nodes[0]).command, LINE),
-    "reset": command("sudo -n tail -c 9000 /var/lib/reset-1.err", LINE),
-    "kubectl logs": command("kubectl -n a logs deploy/b | tail", LINE),
-    "crictl logs": command("sudo crictl logs 3f2a", stderr=LINE),
-    "kubectl describe": command("kubectl -n a describe pod b", LINE),
-    "kubectl get events": command("kubectl get events -A", LINE),
-    "pod": response("/api/v1/namespaces/a/pods/b/log?container=c", LINE),
+    "journal": command(JOURNAL, write_entry(LINE)),
+    "journal with colours": command(JOURNAL, write_entry(list(f"\x1b[0m {LINE}".encode()))),
+    "etcd": command(journal._build_etcd_log_command(wetopi(), wetopi().nodes[0]), LINE),
+    "pod": response("/api/v1/namespaces/a/pods/b/log?container=c", LINE, is_log=True),
     "event": response("/api/v1/events", {"items": [{"reason": "Failed", "message": LINE}]}),
     "new event": response("/apis/events.k8s.io/v1/events", {"items": [{"note": LINE}]}),
     "condition": response("/api/v1/nodes/a", CONDITIONS),
@@ -154,9 +151,48 @@ def test_an_object_and_its_image_keep_their_names_although_a_message_has_them():
     assert redact(message) == message.replace(SECRET, "[redacted]")
 
 
-def test_an_object_in_yaml_is_evidence_without_its_messages():
-    text = (
-        "- message: |\n    plumtree\n\n    plumtree\n  phase: Failed\nmessage: a\n  plumtree\nb: c"
-    )
-    stored = withhold_free_text(command("kubectl get application a -o yaml", text)).stdout
-    assert stored == b"- message: [not kept]\n  phase: Failed\nmessage: [not kept]\nb: c"
+def test_each_module_that_reads_a_log_says_so():
+    reads_log = re.compile(r"journalctl.*--no-pager|fault_state.JOURNAL_COMMAND|/log[?\"]")
+    texts = {path: path.read_text() for path in PACKAGE_DIR.glob("[co]*/**/*.py")}
+    silent = {
+        path.name for path, text in texts.items() if reads_log.search(text) and "is_log" not in text
+    }
+    # These only name a command, a path or a permission.
+    assert silent <= {"fault_state.py", "api_client.py", "permissions.py", "resources.py"}
+
+
+@pytest.mark.parametrize(
+    ("url", "quoted"),
+    [
+        ("https://ping.example.com/bb3e1d43-dd92-4c14", "https://ping.example.com/…"),
+        ("https://ntfy.example.com:8443/plum-tree?a=b", "https://ntfy.example.com:8443/…"),
+        ("https://chat.example.com/api/v1/plum-tree", "https://chat.example.com/…"),
+        ("https://10.0.0.1:443/apis/apps/v1/a?sig=plum", "https://10.0.0.1:443/apis/apps/v1/a?…"),
+        ("https://127.0.0.1:6444/cacerts", "https://127.0.0.1:6444/cacerts"),
+        ("unix:///run/containerd.sock", "unix:///run/containerd.sock"),
+    ],
+)
+def test_a_quoted_url_ends_after_its_host_unless_it_is_the_clusters(url, quoted):
+    assert format_quote(f'Get "{url}": EOF') == f'Get "{quoted}": EOF'
+
+
+def test_a_url_in_a_message_loses_its_path_but_advice_keeps_a_repository():
+    repository = "https://git.example.com/ops/k8s-platform.git"
+    message = f'Get "https://a.example/plum-tree" or https://b.example/bb3e1d43 for {repository}'
+    store(response("/api/v1/events", {"message": message}))
+    assert redact(message) == re.sub("plum-tree|bb3e1d43", "[redacted]", message)
+
+
+@pytest.mark.parametrize(
+    "result",
+    [
+        command("PW=plumtree app plumtree", f"plumtree {SECRET}", SECRET, is_private=True),
+        response("/apis/a/v1/b?c=plumtree", {"b": "plumtree", "message": SECRET}, is_private=True),
+    ],
+)
+def test_of_a_users_request_only_sizes_are_stored_and_no_word_is_noted(result):
+    stored = store(result)
+    assert re.search(r"\[not kept: \d+ bytes\]", stored)
+    assert "plumtree" not in stored
+    assert SECRET not in stored
+    assert redact(SECRET) == SECRET

@@ -1,50 +1,53 @@
-"""What a user's test reads from a host reaches no report unless it is harmless."""
-
-import hashlib
-from base64 import b64encode
-from datetime import UTC, datetime
+"""What a user's test sends to a host or reads from it reaches no file, unless it is recorded."""
 
 import pytest
 
-from rke2_acceptance.cluster.queries.requests import CommandResult, HostCommand
-from rke2_acceptance.cluster.transport import secret_commands
-
-PASSWORD, OTHER_PASSWORD = "Tq7vLx2Kd9WmZ4pRb8", "Jc5nYw3Gh8UeB6sXf1"
+PASSWORD, SERIAL = "Tq7vLx2Kd9WmZ4pRb8", "S4EVNX0R612345K"
+SETTINGS = "MODE=prod\nWORDS=plum tree garden\n"
 CHECKS = """
+import warnings
+
 pytestmark = pytest.mark.nodes("rke-cp01")
 
-def test_passes(host):
+def test_passes(host, record):
     with host.sudo():
         assert "MODE=prod" in host.file("/opt/a.env").content_string
+    record("serial", host.check_output("cat /opt/serial"))
+    record("password", "plum-tree-garden")
 
 def test_fails(host):
-    assert "MODE=test" in host.check_output("cat /opt/b.env")
+    key = host.check_output("cat /opt/key")
+    print(key)
+    warnings.warn(key)
+    assert "MODE=test" in host.check_output("cat /opt/a.env")
+
+def test_is_refused(host):
+    host.check_output("cat /opt/%s", host.check_output("cat /opt/key"))
+
+def test_is_skipped(host):
+    pytest.skip(host.check_output("cat /opt/key"))
+
+def test_finds_nothing(host):
+    assert host.run("ls /opt/missing").stdout == ""
 """
 
 
 @pytest.mark.thorough
-def test_neither_a_file_nor_a_generated_word_is_stored(folder):
+def test_only_the_console_has_commands_output_and_long_values(folder):
     folder.write(CHECKS)
-    files = {"a": f"MODE=prod\nPW={PASSWORD}\nWORDS=plum tree\n", "b": f"PW={OTHER_PASSWORD}\n"}
+    files = {"a.env": SETTINGS, "key": PASSWORD, "serial": SERIAL}
     faults = [
-        {"file-on-host": {"host": "rke-cp01", "path": f"/opt/{name}.env", "text": text}}
+        {"file-on-host": {"host": "rke-cp01", "path": f"/opt/{name}", "text": text}}
         for name, text in files.items()
     ]
-    result = folder.run("--lab", "--reports=reports", faults=faults)
-    assert folder.verdicts == {"test_passes[rke-cp01]": "PASS", "test_fails[rke-cp01]": "FAIL"}
+    result = folder.run("--lab", "--reports=reports", "-vv", faults=faults)
+    assert list(folder.verdicts.values()) == ["PASS", "FAIL", "UNKNOWN", "UNKNOWN", "PASS"]
     paths = [folder.path / "junit.xml", *folder.path.glob("reports/lab/**/*.*")]
-    stored = result.text + "".join(path.read_text(errors="replace") for path in paths)
-    assert f"{len(files['a'])} bytes of a file" in stored
-    assert "PW=[redacted]" in stored
-    assert not [text for text in (PASSWORD, OTHER_PASSWORD, "plum tree") if text in stored]
-
-
-def test_a_reply_with_too_many_generated_words_to_learn_is_not_stored(monkeypatch):
-    learned = []
-    monkeypatch.setattr(secret_commands, "register_secret", learned.append)
-    output = b"\n".join(b64encode(hashlib.sha256(b"%d" % n).digest()) for n in range(500))
-    result = CommandResult(
-        HostCommand("a", "base64 /a", 1.0), 0, output, b"", datetime.now(UTC), 0.0
-    )
-    assert secret_commands.withhold_secret_output(result).stdout.size == len(output)
-    assert len(learned) == 100
+    stored = "".join(path.read_text(errors="replace") for path in paths)
+    assert f"[not kept: {len(SETTINGS)} bytes]" in stored
+    assert "assert 'MODE=test' in <32 characters>" in stored
+    assert SERIAL in stored
+    assert not [text for text in (PASSWORD, "plum", "/opt/a.env") if text in stored]
+    assert repr(SETTINGS.strip()) in result.text
+    assert "cat /opt/a.env" in result.text
+    assert "the fact 'password' looks like a secret" in " ".join(result.text.split())

@@ -88,7 +88,7 @@ class PodLogs(Observer):
             names = source.namespace, source.pod, source.container
             namespace, pod, container = (quote(name, safe="") for name in names)
             path = f"/api/v1/namespaces/{namespace}/pods/{pod}/log?container={container}"
-            return KubeGet(f"{path}&timestamps=true&sinceTime={since}{suffix}", limit)
+            return KubeGet(f"{path}&timestamps=true&sinceTime={since}{suffix}", limit, is_log=True)
 
         limit, build_previous_request = (
             self.cluster.limits.kubectl,

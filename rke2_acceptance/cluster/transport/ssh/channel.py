@@ -21,7 +21,7 @@ from rke2_acceptance.cluster.queries.deadline import WAIT_SLICE_SECONDS, Stopwat
 from rke2_acceptance.cluster.queries.finding_codes import FindingCode
 from rke2_acceptance.cluster.queries.findings import Diagnose
 from rke2_acceptance.cluster.queries.preamble import COMMAND_PREAMBLE, OUTPUT_START_MARKER
-from rke2_acceptance.cluster.queries.requests import CommandResult
+from rke2_acceptance.cluster.queries.requests import CommandResult, get_shown_command
 from rke2_acceptance.cluster.transport.errors import (
     CommandTimeoutError,
     ConnectionLostError,
@@ -320,7 +320,8 @@ class CommandExecution:
             self._collect_output(stopwatch.started)
         except ConnectionLostError:
             observed = f"{host}: the connection was lost after {stopwatch.read()[1]:.1f} s"
-            detail = f"{format_command(self.request.command)} may have run, so it is not sent again"
+            command = format_command(get_shown_command(self.request))
+            detail = f"{command} may have run, so it is not sent again"
             connection = session.connection
             raise ConnectionLostError(
                 connection.build_unreachable_finding(observed), connection.close_reason, detail

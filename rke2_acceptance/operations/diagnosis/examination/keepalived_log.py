@@ -39,7 +39,9 @@ keepalived survives many errors, such as a library that it cannot load and most 
 
 def query_keepalived_error(ctx: Context, node: Node) -> Query[str]:
     """Return the decisive line of keepalived's journal, which is not kept as evidence."""
-    result = yield HostCommand(node.name, _JOURNAL_COMMAND, ctx.limits.command, secret=True)
+    result = yield HostCommand(
+        node.name, _JOURNAL_COMMAND, ctx.limits.command, secret=True, is_log=True
+    )
     entries = parse_stdout(require_success(result), parse_journal, quote=False)
     return find_keepalived_error([entry.text or "" for entry in entries])
 

@@ -56,6 +56,7 @@ def build_log_requests(cluster: Cluster, node: Node) -> dict[Log, HostCommand]:
             cluster.limits.command,
             secret=True,
             is_batched=True,
+            is_log=True,
         )
         for log, script in scripts.items()
     }
@@ -66,7 +67,7 @@ def build_moved_log_request(cluster: Cluster, node: Node, path: str) -> HostComm
     if not _PLAIN_PATH.fullmatch(path):
         return None
     request = build_root_request(cluster, node, build_tail_script(path))
-    return replace(request, secret=True, is_batched=True)
+    return replace(request, secret=True, is_batched=True, is_log=True)
 
 
 def build_tail_script(pattern: str) -> str:

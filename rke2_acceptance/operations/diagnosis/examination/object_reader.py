@@ -265,7 +265,8 @@ class ObjectReader:
         timeout = min(self.ctx.limits.command, _REQUEST_SECONDS)
 
         def read() -> ContainerLog:
-            output = require_success(self._send(HostCommand(node, command, timeout, secret=True)))
+            request = HostCommand(node, command, timeout, secret=True, is_log=True)
+            output = require_success(self._send(request))
             if output.cut or (output.stderr_lines and not output.stdout):
                 raise InconclusiveError("journalctl failed, or its output was cut off")
             text = "\n".join(split_lines(output.stdout, MAX_LOG_BYTES))
@@ -305,7 +306,7 @@ class ObjectReader:
             # A container that works may have logged errors that are long over.
             options["sinceSeconds"] = _RECENT_SECONDS
         for lines in _TAIL_LINES:
-            result = self._get(f"{path}?{urlencode(options)}&tailLines={lines}")
+            result = self._get(f"{path}?{urlencode(options)}&tailLines={lines}", is_log=True)
             if not isinstance(result, HttpResponse) or len(result.body) < MAX_LOG_BYTES:
                 break
         return result
@@ -326,7 +327,8 @@ class ObjectReader:
             f'do tail -c {MAX_LOG_BYTES} "$path"; done'
         )
         command = f"sudo -n sh -c '{script}'"
-        result = self._send(HostCommand(pod.node, command, self.ctx.limits.command, secret=True))
+        timeout = self.ctx.limits.command
+        result = self._send(HostCommand(pod.node, command, timeout, secret=True, is_log=True))
         try:
             output = require_success(result).stdout
             entries = parse_pod_log(output.decode(errors="replace"))
@@ -337,10 +339,10 @@ class ObjectReader:
         text = "\n".join(entry.text or "" for entry in complete[-_TAIL_LINES[0] :])
         return ContainerLog(text, f"on {pod.node}: sudo sh -c 'tail -n 100 {pattern}'")
 
-    def _get(self, path: str) -> Result:
+    def _get(self, path: str, *, is_log: bool = False) -> Result:
         """Send a GET request whose response is not recorded."""
         timeout = min(self.ctx.limits.kubectl, _REQUEST_SECONDS)
-        return self._send(KubeGet(path, timeout, secret=True))
+        return self._send(KubeGet(path, timeout, secret=True, is_log=is_log))
 
     def _send(self, request: Request) -> Result:
         """Send a request and count it, or raise `InconclusiveError` if a limit is reached."""

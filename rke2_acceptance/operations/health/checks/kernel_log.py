@@ -35,7 +35,7 @@ _OPTIONAL_OPERATION: Final = re.compile(r"\((DISCARD|WRITE_ZEROES)\)")
 def check_storage_errors(ctx: HealthContext, node: Node) -> Iterator[Finding]:
     """Yield a finding if a disk or a mounted volume of the node had errors in the last hour."""
     command = f"sudo -n {_RECENT_ERRORS} -n {_MAX_LINES} -o cat -q --no-pager"
-    request = HostCommand(node.name, command, ctx.limits.command)
+    request = HostCommand(node.name, command, ctx.limits.command, is_log=True)
     output = require_success(ctx.client.send([request])[request])
     errors = parse_storage_errors(output.stdout.decode(errors="replace"))
     if errors:

@@ -18,6 +18,7 @@ from functools import partial
 from hashlib import sha256
 
 from rke2_acceptance.cluster.queries.secrets import is_secret_name
+from rke2_acceptance.common.messages.quotes import hide_noted_urls
 from rke2_acceptance.common.messages.random_words import declare_names, hide_noted_words
 from rke2_acceptance.common.messages.text import register_redactor
 from rke2_acceptance.records.applylog.canonical_json import INTEGER_LIMIT, JSON, MAX_DEPTH
@@ -304,7 +305,7 @@ class Redactor:
 
     def redact_text(self, text: str) -> str:
         """Return the text with its secrets replaced by the redaction marker."""
-        return hide_noted_words(self.redact_recognized(text))
+        return hide_noted_words(hide_noted_urls(self.redact_recognized(text)))
 
     def redact_recognized(self, text: str) -> str:
         """Redact the text, but keep the words of logs and messages that only look generated."""

@@ -1,0 +1,75 @@
+"""Replaces the long strings that a test has compared with their lengths, as they may be secret."""
+
+from __future__ import annotations
+
+import ast
+import re
+from contextlib import suppress
+from typing import Final
+
+_MIN_HIDDEN_LENGTH: Final = 24
+
+_LITERAL: Final = re.compile(r"""(?<![\w'"])b?(?:'(?>[^'\\\n]++|\\.)*+'|"(?>[^"\\\n]++|\\.)*+")""")
+_LENGTH: Final = re.compile(r"<[\d,]+ (?:characters|bytes)>|<a command's result")
+_COMMAND_RESULT: Final = re.compile(r"CommandResult\((?:.*?\b(?:exit_status|rc)=(-?\d+))?.*")
+_NAME: Final = re.compile(r"[\w./:@-]+")
+_UNITTEST_DIFF: Final = re.compile(r"(?m)^(?:[-+?] |First differing element ).*")
+
+
+def hide_long_values(message: str, error: BaseException) -> str:
+    """Return the error's message with lengths in place of the long strings that it shows.
+
+    A name stays if it is in the assertion's own message, or if the error is about a key or a file.
+    """
+    lines = _COMMAND_RESULT.sub(_describe_result, message).split("\n")
+    start = next((at for at, line in enumerate(lines) if line.startswith("assert ")), None)
+    if start is None or not isinstance(error, AssertionError):
+        text = "\n".join(lines)
+        # unittest, `pytest.raises` and `int` show their values in other words.
+        shows_values = isinstance(error, AssertionError | ValueError)
+        return _hide_literals(_UNITTEST_DIFF.sub("", text)) if shows_values else text
+    own_message = "\n".join(lines[:start])
+    # As in `assert "MODE=prod" in output, output`. Only the message's first line is ever shown.
+    for value in filter(None, map(_parse_long_value, _LITERAL.findall(lines[start]))):
+        if isinstance(value, str) and value.strip() and not _NAME.fullmatch(value):
+            for form in (repr(value), value.strip().partition("\n")[0]):
+                own_message = own_message.replace(form, _format_length(value), 1)
+    if _LENGTH.fullmatch(own_message.partition("\n")[0]):
+        own_message = ""
+    explanation = (_hide_literals(line) for line in lines[start:] if not line.startswith("  "))
+    return "\n".join([own_message, *explanation]).lstrip("\n")
+
+
+def has_hidden_values(message: str) -> bool:
+    """Return whether the message has a placeholder for a value."""
+    return bool(_LENGTH.search(message))
+
+
+def _describe_result(result: re.Match[str]) -> str:
+    """Return a placeholder for the repr of a result, which has the command and all its output."""
+    status = f", with exit status {result[1]}" if result[1] else ""
+    return f"<a command's result{status}>"
+
+
+def _hide_literals(text: str) -> str:
+    """Return the text with each long literal replaced with its length."""
+
+    def hide(literal: re.Match[str]) -> str:
+        value = _parse_long_value(literal[0])
+        return _format_length(value) if value else literal[0]
+
+    return _LITERAL.sub(hide, text)
+
+
+def _parse_long_value(literal: str) -> str | bytes:
+    """Return the value of a string or bytes literal, or an empty string if it is short."""
+    value: str | bytes = literal[1:-1]
+    if len(value) >= _MIN_HIDDEN_LENGTH:
+        with suppress(SyntaxError, ValueError):
+            value = ast.literal_eval(literal)
+    return value if len(value) >= _MIN_HIDDEN_LENGTH else ""
+
+
+def _format_length(value: str | bytes) -> str:
+    """Return the placeholder for a long value."""
+    return f"<{len(value):,} {'bytes' if isinstance(value, bytes) else 'characters'}>"

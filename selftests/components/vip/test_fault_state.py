@@ -12,6 +12,7 @@ from selftests.components.world import Reply, healthy
 
 CP = "rke-cp02"
 START = "Starting Keepalived v2.2.8 (04/04,2023)"
+RELOAD = "Reloading ..."
 FAULT = "(VI_1) Entering FAULT STATE"
 BACKUP = "(VI_1) Entering BACKUP STATE"
 SUCCEEDED = "VRRP_Script(check_rke2_api) succeeded"
@@ -49,10 +50,20 @@ def is_in_fault(world):
         # It logs no state if its script has never succeeded.
         (write_journal([START, "Startup complete", FAILED]), True),
         (write_journal([START, "VRRP_Script(check_rke2_api) timed_out"]), True),
-        (write_journal([START, f"{BACKUP} (init)", "VRRP_Script(check_rke2_api) timed out"]), True),
+        (write_journal([START]), True),
+        (write_journal([START, FAILED, RELOAD]), True),
+        (write_journal([START, BACKUP, RELOAD, "(VI_1) entering FAULT state"]), True),
         (write_journal([START, FAILED, "(INGRESS) Entering BACKUP STATE"]), True),
         (write_journal([START, FAILED, SUCCEEDED, BACKUP]), False),
-        (write_journal([START, FAILED], [START, SUCCEEDED]), False),
+        (write_journal([START, FAILED], [START, SUCCEEDED, BACKUP]), False),
+        # A script with a weight, or one of another instance, fails without a change of state.
+        (write_journal([START, f"{BACKUP} (init)", FAILED]), False),
+        # A reload logs no state for an instance that works, even under a new name.
+        (write_journal([START, BACKUP, RELOAD]), False),
+        (write_journal([START, FAILED, "(OLD) Entering BACKUP STATE", RELOAD]), False),
+        # The journal no longer has the start, or keepalived logs to a file.
+        (write_journal([FAILED, SUCCEEDED]), False),
+        (write_journal(["Starting keepalived.service - Keepalive Daemon..."]), False),
         (write_journal([BACKUP, FAILED, SUCCEEDED]), False),
         (write_journal([BACKUP, FAILED, "(VI_1) Changing effective priority from 9 to 7"]), False),
         # keepalived starts like this while its check script has not yet succeeded.
@@ -60,7 +71,7 @@ def is_in_fault(world):
         (write_journal([FAULT, "(VI_1) Entering MASTER STATE"]), False),
         (write_journal([BACKUP, "(INGRESS) Entering FAULT STATE"]), False),
         (write_journal([FAULT], [SUCCEEDED]), False),
-        (write_journal([FAULT, START]), False),
+        (write_journal([FAULT, START, BACKUP]), False),
         (write_journal(), False),
         (Reply("not JSON\n"), False),
         (Reply(stderr="sudo: a password is required\n", rc=1), False),
@@ -82,29 +93,30 @@ def test_the_last_line_decides_if_the_vips_instance_is_unknown(config, last, exp
 
 
 @pytest.mark.parametrize(
-    ("script", "config"),
+    ("lines", "expected"),
     [
-        ("ingress", conf(CP) + 'vrrp_script ingress {\n script "/bin/false"\n}\n'),
-        ("check_rke2_api", conf(CP).replace("rise 2", "rise 2\n weight -20")),
+        # These are the lines of keepalived 2.2.7, whose other instance tracks a failing script.
+        (["VRRP_Group(both) Syncing instances to FAULT state"], True),
+        ([BACKUP], False),
+        (["(VI_2) Entering BACKUP STATE", RELOAD], True),
     ],
 )
-def test_a_script_that_the_vips_instance_can_do_without_is_no_fault(script, config):
-    journal = write_journal([START, BACKUP, f"VRRP_Script({script}) failed"])
-    assert is_in_fault(build_world(journal))
-    world = build_world(journal)
-    world.say(CP, CAT_CONF, Reply(config))
-    assert not is_in_fault(world)
+def test_another_instance_counts_only_if_it_keeps_the_vips_instance_silent(lines, expected):
+    world = build_world(write_journal([START, "VRRP_Script(ingress) failed", *lines]))
+    other = "vrrp_instance VI_2 {\n virtual_ipaddress {\n 10.72.0.19/24\n }\n}\n"
+    world.say(CP, CAT_CONF, Reply(conf(CP) + other))
+    assert is_in_fault(world) is expected
 
 
 def test_the_gate_reads_the_journal_again_before_it_warns():
-    world = build_world(write_journal([FAILED]))
-    recovered = write_journal([FAILED, SUCCEEDED, BACKUP])
-    world.say(CP, JOURNAL_COMMAND, write_journal([FAILED]), recovered)
+    world = build_world(write_journal([START, FAILED]))
+    recovered = write_journal([START, FAILED, SUCCEEDED, BACKUP])
+    world.say(CP, JOURNAL_COMMAND, write_journal([START, FAILED]), recovered)
     assert not run_gate(world, "C.3", CP).expect("PASS").facts.get("remarks")
 
 
 @pytest.mark.parametrize(("line", "count"), [(FAULT, 1), (FAILED, 1), (BACKUP, 0)])
 def test_the_gate_only_warns(line, count):
-    outcome = run_gate(build_world(write_journal([line])), "C.3", CP).expect("PASS")
+    outcome = run_gate(build_world(write_journal([START, line])), "C.3", CP).expect("PASS")
     warnings = outcome.facts.get("remarks", [])
     assert ["FAULT state" in warning for warning in warnings] == [True] * count

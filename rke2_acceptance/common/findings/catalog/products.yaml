@@ -20,8 +20,12 @@ H24.configuration:
 
 H24.stopped:
   policy: [caused-by-restart]
-  meaning: keepalived is not running on a server, which therefore cannot take over the VIP.
-  limit: It fails if keepalived is stopped, and warns if it is not installed.
+  meaning: >-
+    keepalived is stopped, not installed or in the FAULT state on a server, which therefore cannot
+    take over the VIP.
+  limit: >-
+    It fails if keepalived is stopped, or if no standby remains. During a roll, the standby is left
+    to `next.vip`.
   repair: Install keepalived or correct the error in its journal, and start it.
   effects: [starts]
 

@@ -2,6 +2,7 @@
 
 import pytest
 
+from rke2_acceptance.operations.health.checks import tunnels
 from selftests.operations.health.cluster_changes import WORKER
 from selftests.operations.health.harness import reply
 
@@ -18,6 +19,13 @@ def test_every_server_asks_for_every_node(lab):
     commands = {row.host: row.command for row in lab.requests if hasattr(row, "command")}
     assert set(commands) == {"rke-cp01", SERVER, "rke-cp03"}
     assert commands[SERVER].count("/proxy/healthz") == 6
+
+
+def test_a_large_cluster_gets_several_commands_that_leave_out_no_node(lab, monkeypatch):
+    monkeypatch.setattr(tunnels, "_NODES_PER_COMMAND", 4)
+    assert lab.run("H34").findings == []
+    commands = [row.command for row in lab.requests if getattr(row, "host", "") == SERVER]
+    assert [command.count("/proxy/") for command in commands if "/proxy/" in command] == [4, 2]
 
 
 @pytest.mark.parametrize(("rc", "status"), [(22, 503), (28, "000")])

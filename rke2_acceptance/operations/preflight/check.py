@@ -327,8 +327,11 @@ class Preflight:
         if machine.host.is_server:
             yield from comparisons.check_range_families(machine)
             yield from comparisons.check_server_role(machine, len(self._ctx.cluster.nodes))
-        if machine is first and self._knows_all_servers and self._ctx.cluster.workers:
-            yield from comparisons.check_control_plane_is_whole(self._servers)
+        if machine is first and self._knows_all_servers:
+            has_agents = bool(self._ctx.cluster.workers)
+            yield from comparisons.check_control_plane_is_whole(
+                self._servers, has_agents=has_agents
+            )
         if machine is first and not machine.has_joined:
             yield from comparisons.check_datastore(machine, len(self._ctx.cluster.control_planes))
         if get_value(machine.settings, "datastore-endpoint") and not machine.has_joined:

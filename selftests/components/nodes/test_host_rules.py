@@ -287,7 +287,7 @@ def test_an_agent_is_judged_by_its_own_role_and_by_the_first_server_s_settings()
     first = build_values({"cni": "none", "cluster-cidr": "192.168.0.0/16"})
     for node in (SERVER, AGENT):
         assert judge("module-missing", NO_VXLAN, node=node, cluster_settings=first) == ""
-        assert judge("ranges-overlap", node=node, cluster_settings=first) == WARN
+        assert judge("ranges-overlap", node=node, cluster_settings=first) == FAIL
     assert judge("ranges-overlap", {"addresses": addresses(eth0="10.42.0.5/24")}, node=AGENT) == ""
 
 
@@ -476,6 +476,29 @@ def test_the_cluster_s_ranges_should_overlap_nothing(facts, settings, expected):
     observed = describe("ranges-overlap", facts, settings)
     assert expected in observed
     assert bool(observed) == bool(expected)
+
+
+@pytest.mark.parametrize(
+    ("interfaces", "settings", "expected"),
+    [
+        ({"eth0": "10.42.0.5/24"}, {}, FAIL),
+        ({"eth0": "10.43.0.5/24"}, {}, FAIL),
+        ({"eth1": "10.42.0.5/24"}, {"node-ip": "10.42.0.5"}, FAIL),
+        ({}, {"cluster-cidr": "10.43.128.0/17"}, FAIL),
+        ({"docker0": "10.42.0.1/24"}, {"cluster-cidr": "10.42.0.0/15"}, FAIL),
+        ({"docker0": "10.42.0.1/24"}, {}, WARN),
+        ({"eth0": "10.42.0.5/24"}, {"cni": "none"}, WARN),
+        ({"eth0": "10.42.0.5/24"}, {"cni": "none", "cluster-cidr": "10.42.0.0/16"}, FAIL),
+    ],
+)
+def test_only_the_nodes_address_and_the_service_range_stop_a_range(interfaces, settings, expected):
+    facts = {"addresses": addresses(**{"eth0": "192.0.2.5/24"} | interfaces)}
+    assert judge("ranges-overlap", facts, settings) == expected
+
+
+def test_a_server_may_join_a_cluster_whose_own_ranges_overlap():
+    settings = {"cluster-cidr": "10.43.128.0/17"}
+    assert judge("ranges-overlap", {}, settings, ca_hash=OWN_CA) == WARN
 
 
 @pytest.mark.parametrize(

@@ -68,7 +68,7 @@ def judge_join(name, config, *, first=TOKEN, replies=None, objects=None, **chang
         (TOKEN, "agent-1", SERVER, "FAIL token"),
         (TOKEN, "agent-1", f"{SERVER}token: another-secret", "FAIL token"),
         (TOKEN, "agent-1", f"{SERVER}token: {make_long_token(OTHER_CA)}", "FAIL token"),
-        ("", "agent-1", JOIN, "WARN token"),
+        ("", "agent-1", JOIN, "FAIL token"),
         (TOKEN + AGENT_TOKEN, "agent-1", SERVER + AGENT_TOKEN.removeprefix("agent-"), ""),
         (TOKEN + AGENT_TOKEN, "server-2", JOIN + AGENT_TOKEN, ""),
         (TOKEN + AGENT_TOKEN, "server-2", JOIN, "FAIL token"),

@@ -65,7 +65,7 @@ cluster-dns:
   source: kubernetes/kubernetes:pkg/registry/core/service/ipallocator/interfaces.go
 ranges-overlap:
   meaning: the pod or Service range overlaps addresses that are in use, which pods then cannot reach
-  repair: Before the cluster's first start, set `cluster-cidr` and `service-cidr` to unused ranges on every server. They cannot be changed afterwards.
+  repair: Before the cluster's first start, set `cluster-cidr` and `service-cidr` to unused ranges on every server. They cannot be changed afterwards, so a host that joins needs an address outside them.
   effects: [harmless]
   edits: fixed-setting
   source: k3s-io/k3s:contrib/util/check-config.sh

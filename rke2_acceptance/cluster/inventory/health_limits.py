@@ -92,7 +92,7 @@ class NodeLimits:
     """How often systemd may restart RKE2 or keepalived in 24 hours."""
     service_total_restarts: int = 20
     """How many times systemd may have restarted a service since boot. This limit applies only until
-    health has tracked the restarts for a day.
+    health has tracked the restarts for a day. A lower total above the daily rate warns.
 
     A node that joins the cluster restarts a few times.
     """

@@ -286,20 +286,25 @@ def check_rke2_config(
 
 def list_config_warnings(configuration: Rke2ClusterConfig, cluster: Cluster) -> Findings:
     """Return a warning for each server that advertises the VIP as its own address."""
-    vip = str(cluster.network.vip)
+    hint = Fix("remove `advertise-address` from the role's variables", Effect.HARMLESS)
     return tuple(
-        Finding(
-            f"RKE2's advertise-address is the VIP {vip}. Agents open their tunnels to that "
-            "address, so `kubectl logs` and `exec` fail through a server that does not hold it",
-            where=settings.node,
-            hint=Fix("remove `advertise-address` from the role's variables", Effect.HARMLESS),
-            level=Level.WARN,
-        )
+        Finding(finding, where=settings.node, hint=hint)
         for settings in configuration.settings
         if not isinstance(settings.values, Unknown)
-        for value in settings.values.get("advertise-address", ())
-        if _normalize_address(value, ip_address) == vip
+        for finding in check_vip_not_advertised(settings.values, cluster)
     )
+
+
+def check_vip_not_advertised(values: ConfigValues, cluster: Cluster) -> Iterator[Finding]:
+    """Yield a warning if a server's settings advertise the VIP as its own address."""
+    vip = str(cluster.network.vip)
+    for value in values.get("advertise-address", ()):
+        if _normalize_address(value, ip_address) == vip:
+            yield Finding(
+                f"RKE2's advertise-address is the VIP {vip}. Agents open their tunnels to that "
+                "address, so `kubectl logs` and `exec` fail through a server that does not hold it",
+                level=Level.WARN,
+            )
 
 
 def _check_node_config(

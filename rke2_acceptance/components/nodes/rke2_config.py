@@ -89,7 +89,10 @@ def parse_config_file(file: PrivateFile) -> ConfigFile:
     misspelled = {}
     for written_key, value in document.entries:
         key = get_long_key(written_key.removesuffix("+"))
-        if intended := find_intended_key(key):
+        if intended := find_dashed_setting(key):
+            # The value of a pasted `--name=value` may be a secret.
+            key = key.partition("=")[0]
+        elif intended := find_intended_key(key):
             misspelled[key] = intended
         items = value if isinstance(value, list) else [value]
         texts = (item if isinstance(item, str) else _NESTED_VALUE for item in items)
@@ -98,6 +101,15 @@ def parse_config_file(file: PrivateFile) -> ConfigFile:
         if intended or WORDS.fullmatch(key):
             entries.append({f"{key}+" if written_key.endswith("+") else key: values})
     return ConfigFile(file.path, tuple(entries), misspelled, "<<" in dict(document.entries))
+
+
+def find_dashed_setting(key: str) -> str | None:
+    """Return the setting that a key names behind dashes, as a pasted flag does, or None.
+
+    RKE2 strips the dashes to see whether it knows the key, but then passes it on with two more.
+    """
+    setting = get_long_key(key.partition("=")[0].lstrip("-"))
+    return setting if key.startswith("-") and setting in FORMS else None
 
 
 def merge_rke2_configs(configs: Iterable[ConfigValues]) -> ConfigValues:

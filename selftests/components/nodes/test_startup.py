@@ -139,6 +139,13 @@ def test_a_syntax_error_is_found_by_its_line(shell, text, line):
         Startup(CLUSTER, shell).settings(SERVER)
 
 
+@pytest.mark.parametrize("rest", ["", "debug: true\n"])
+def test_a_syntax_error_names_a_pasted_character(shell, rest):
+    shell.write("etc/config.yaml", f"# pasted\ncni:\u00a0canal\n{rest}")
+    with pytest.raises(InvalidFileError, match=r"no-break space \(U\+00A0\) in line 2"):
+        Startup(CLUSTER, shell).settings(SERVER)
+
+
 def test_a_broken_link_is_a_missing_path(shell):
     present = shell.write("a b", "")
     link = shell.root / "link"

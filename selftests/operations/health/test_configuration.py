@@ -35,6 +35,36 @@ def test_only_a_setting_that_rke2_ignores_is_a_warning(lab, text, level, phrase)
     assert phrase in result.text
 
 
+API_DOWN = fault("api-answers", request="/api/v1/nodes", status=503)
+NEW_CHOICE = "ingress-controller: future"
+ENDPOINT = "datastore-endpoint: https://192.0.2.9:2379"
+
+
+@pytest.mark.parametrize(
+    ("text", "changes", "expected"),
+    [
+        ("etcd-snapshot-retention: ten", [], {"fatal-setting": "FAIL"}),
+        ("etcd-snapshot-retention: 10", [API_DOWN], {}),
+        ("--debug: true", [API_DOWN], {"fatal-setting": "FAIL"}),
+        (NEW_CHOICE, [], {"fatal-setting": "FAIL"}),
+        (NEW_CHOICE, [fault("config-on-servers", text=NEW_CHOICE)], {}),
+        (NEW_CHOICE, [API_DOWN], {"fatal-setting": "WARN"}),
+        (ENDPOINT, [], {"fatal-setting": "FAIL"}),
+        (ENDPOINT, [API_DOWN], {"unknown": "UNKNOWN"}),
+        ("advertise-address: 10.72.0.20", [], {"configuration": "WARN"}),
+        ("advertise-address: 10.72.0.22", [], {}),
+    ],
+)
+def test_the_settings_are_compared_with_the_last_start(lab, text, changes, expected):
+    result = lab.run("H13", drop_in(text), *changes)
+    assert result.levels == {f"H13.{code} {SERVER}": level for code, level in expected.items()}
+
+
+def test_sound_settings_need_no_api(lab):
+    lab.run("H13")
+    assert all(hasattr(request, "command") for request in lab.requests)
+
+
 def test_the_waiver_of_a_misspelled_key_hides_no_reset(lab):
     result = lab.run("H13", drop_in("tls-sans: [a]\ncluster-reset: true"))
     waiver = Waiver(check="H13.configuration", object=SERVER, who="Ada", until=date.max)

@@ -28,6 +28,13 @@ def test_thousands_of_restarts_fail_the_first_run_and_the_next(lab, unit):
         assert f"{unit}.service {times} times, most recently" in result.text
 
 
+@pytest.mark.parametrize(("times", "level"), [(2, None), (3, "WARN"), (20, "WARN"), (21, "FAIL")])
+def test_restarts_above_the_daily_rate_warn_until_they_exceed_the_total(lab, times, level):
+    result = lab.run("H13", restarted(times, hours_ago=1))
+    assert result.levels.get(f"H13.restarts {SERVER}") == level
+    assert (f"{times} times" in result.text) is bool(level)
+
+
 def test_a_crash_loop_that_ended_more_than_a_day_ago_passes(lab):
     assert lab.run("H13", restarted(4000, hours_ago=25)).findings == []
 

@@ -512,8 +512,8 @@ H13.restarts:
   meaning: systemd keeps restarting RKE2 or keepalived.
   limit: >-
     It fails above {service_restarts} restarts in 24 hours. Until the suite has tracked the restarts
-    for a day, it also uses the total since boot. A total above {service_total_restarts} fails the
-    check if the average per day exceeds the daily limit and the last restart was within 24 hours.
+    for a day, it also uses the total since boot, if its average per day exceeds the daily limit and
+    the last restart was within 24 hours. That warns, and fails above {service_total_restarts}.
   diagnose: Read what the journal shows before each exit.
   repair: >-
     Repair the error that the journal shows before each exit. On a server, also check whether etcd
@@ -522,7 +522,9 @@ H13.restarts:
 
 H13.configuration:
   policy: []
-  meaning: RKE2's configuration files have a misspelled key, which RKE2 ignores.
+  meaning: >-
+    RKE2's configuration files have a misspelled key, which RKE2 ignores, or a server advertises the
+    VIP as its own address.
   limit: There is no threshold, and it only warns.
   repair: >-
     Correct the file before RKE2 restarts. A corrected key takes effect at that restart, so first
@@ -532,9 +534,12 @@ H13.configuration:
 H13.fatal-setting:
   policy: []
   meaning: >-
-    RKE2's settings cannot be parsed, or still have `cluster-reset` or a restore path. Its next
-    start fails or resets etcd.
-  limit: There is no threshold.
+    RKE2's next start would fail or lose the cluster's data. Its settings cannot be parsed, have a
+    value that it refuses or a key with dashes, still have `cluster-reset` or a restore path, or
+    switch between etcd and an external datastore.
+  limit: >-
+    A value with which RKE2 has started counts as valid. If the API cannot say that, an unknown
+    choice, such as another `cni`, only warns.
   repair: Correct the file before RKE2 restarts or the node reboots.
   effects: [harmless]
 

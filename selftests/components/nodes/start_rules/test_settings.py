@@ -66,10 +66,22 @@ def parse_values(text):
         ("service-node-port-range: 30000", ""),
         ("service-node-port-range: 30000-65536", "FAIL: is not a range of ports"),
         ("bind-address: eth0", "FAIL: is not one IP address"),
+        ("--etcd-expose-metrics: true", "FAIL: `--etcd-expose-metrics` begins with a dash"),
+        ("-tls-san+: [a]", "FAIL: or its dashes if it should apply"),
+        ("-t: hush", "FAIL: `-t` begins with a dash"),
+        ("--token=hush: a", "FAIL: `--token` begins with a dash"),
+        ("--cluster-reset: true", "FAIL: remove it in"),
+        ("--tls-san: []", ""),
+        ("--tls_san: a", ""),
     ],
 )
 def test_a_value_is_refused_only_if_rke2_refuses_it(text, expected):
     assert_findings(check_values(parse_startup(text), {}), expected)
+
+
+def test_an_agent_skips_a_servers_key_behind_dashes():
+    startup = parse_startup("--etcd-expose-metrics: true\n--node-name: a", node=AGENT)
+    assert startup.dashed_keys == ("--node-name",)
 
 
 @pytest.mark.parametrize(

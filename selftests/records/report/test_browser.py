@@ -5,11 +5,16 @@ from datetime import UTC, datetime
 import pytest
 
 from bench.browser import start_browser
+from rke2_acceptance.cluster.queries.runbook_limits import RAISED_LIMITS_FACT
 from rke2_acceptance.common.findings.verdicts import Verdict
 from rke2_acceptance.records.applylog.ledger import Ledger
 from rke2_acceptance.records.applylog.record import LineKind
+from rke2_acceptance.records.applylog.state.history import group_by_run
 from rke2_acceptance.records.applylog.state.log_state import LogReader
 from rke2_acceptance.records.report.pages import render
+from rke2_acceptance.records.report.pages.sections import RunHistory
+from selftests.records.applylog.log_builder import NODES, LogBuilder
+from selftests.records.report.test_after_done import RAISED, approve
 
 pytestmark = pytest.mark.external
 
@@ -251,6 +256,26 @@ def test_no_page_is_wider_than_its_screen(tab, page, width):
         tab.open(path)
         tab.evaluate("document.querySelectorAll('details').forEach(e => e.open = true)")
         assert tab.evaluate("document.documentElement.scrollWidth") <= width
+
+
+@pytest.mark.parametrize("failing", [(), ("D2.flows", "G.8")])
+def test_the_signed_part_fits_on_the_first_screen(tab, tmp_path, failing):
+    story = LogBuilder().accept().add(LineKind.RUN_START, nodes=NODES, mode="lab")
+    story.decide("C.6", **{RAISED_LIMITS_FACT: RAISED})
+    for number in range(9):
+        story.add(LineKind.NOTE, name="Ada", text=f"decision {number}")
+    approve(story)
+    for key in failing:
+        story.decide(key, "FAIL")
+    past = RunHistory(group_by_run(story.lines), {})
+    path = tmp_path / "page.html"
+    path.write_text(
+        render.render_log_page("lab", story.log, past, at=AT, head=story.lines[-1].head)
+    )
+    tab.set_viewport(1280, 900)
+    tab.open(path)
+    assert RAISED in tab.evaluate("document.getElementById('approval').innerText")
+    assert tab.evaluate("document.getElementById('approval').getBoundingClientRect().bottom") <= 900
 
 
 @pytest.mark.parametrize("media", ["screen", "print"])

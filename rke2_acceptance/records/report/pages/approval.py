@@ -32,8 +32,9 @@ from rke2_acceptance.records.standing.decision import Standing
 from rke2_acceptance.records.standing.deviations import Deviation
 
 _MAX_NAMED_GATES: Final = 6
-_FREE_LINES: Final = 8
-"""What a screen of 1280 by 900 pixels has left for deviations, notes and an approval."""
+_VARIABLE_LINES: Final = 9
+"""What a screen of 1280 by 900 pixels has for open items, deviations, notes and an approval."""
+_MIN_FREE_LINES: Final = 3
 _MAX_CHANGE_LINES: Final = 3
 _LINE_LENGTH: Final = 130
 _LATCH_ACTIONS: Final = {"cleared": "cleared the latch", "lock released": "released the drill lock"}
@@ -81,20 +82,32 @@ def describe_missing_evidence(
         yield f"{format_first_names(list(dict.fromkeys(gate_ids)), _MAX_NAMED_GATES)}: {reason}."
 
 
+def count_free_lines(
+    cards: Sequence[Card], open_texts: Sequence[str], approval: Approval | None
+) -> int:
+    """Return how many lines what is open and the approval leave for deviations and notes."""
+    taken = sum(
+        _count_lines(card.label, card.gate_names, card.headline[:160]) for card in cards[:3]
+    )
+    taken = max(1, taken + len(cards[3:4]) + sum(map(_count_lines, open_texts)))
+    if approval:
+        changes = shorten_changes(approval.changes)
+        taken += 1 + (_count_lines("Changed since", *changes) if changes else 0)
+    return max(_VARIABLE_LINES - taken, _MIN_FREE_LINES)
+
+
 def fit_on_first_screen(
-    deviations: Sequence[Deviation], notes: Sequence[Statement], approval: Approval | None
+    deviations: Sequence[Deviation], notes: Sequence[Statement], free_lines: int
 ) -> tuple[Sequence[Deviation], Sequence[Statement]]:
     """Return the first deviations and notes, as many as leave the signature line on the screen."""
     deviation_lines = [_count_lines(*entry.subjects[:8], entry.text) for entry in deviations]
     note_lines = [_count_lines(note.name, note.purpose, note.text, "YYYY-MM-DD") for note in notes]
-    free = _FREE_LINES
-    if approval:
-        changes = shorten_changes(approval.changes)
-        free -= 1 + (_count_lines("Changed since", *changes) if changes else 0)
-    for_notes = min(sum(note_lines), max(free - sum(deviation_lines), free // 2))
+    for_notes = min(sum(note_lines), max(free_lines - sum(deviation_lines), (free_lines + 1) // 2))
+    # The other deviations are counted in a line that is always there, but other notes need one.
+    has_more_notes = sum(note_lines) > for_notes
     return (
-        deviations[: _count_fitting(deviation_lines, free - for_notes)],
-        notes[: _count_fitting(note_lines, for_notes)],
+        deviations[: _count_fitting(deviation_lines, free_lines - for_notes)],
+        notes[: _count_fitting(note_lines, for_notes - has_more_notes)],
     )
 
 
@@ -114,10 +127,8 @@ def _count_lines(*texts: str) -> int:
 
 
 def _count_fitting(heights: Sequence[int], limit: int) -> int:
-    """Return how many entries fit. Unless all do, one line is needed to count the others."""
-    if sum(heights) <= limit:
-        return len(heights)
-    return sum(total < limit for total in accumulate(heights))
+    """Return how many of the first entries fit into that many lines."""
+    return sum(total <= limit for total in accumulate(heights))
 
 
 def group_warnings(

@@ -44,16 +44,16 @@ example, it may not stop cp1 while cp3 has failed. Apart from the killall script
 obstacles refuse only its first stop of a working server, and are warnings for an agent or a \
 drain. The API and volumes do not refuse it once it has taken a server down. In its teardown, only \
 the killall script and the datastore do.
-- A roll does refuse an etcd server while port 2379 or 2380 is blocked between the servers, \
-unless that server is replaced, or is resumed and no longer votes. It also refuses an agent that \
-reaches port 9345 on no server. A plain drill's first stop of a voting member is refused for \
-etcd's ports too. `--accept` names all of these as `next.rejoin`.
-- `restore before` fails `startup` while one of etcd's ports is blocked. That can be accepted too.
+- A blocked port 9345 only warns while each node reaches that of another server, which stays up. \
+A member of etcd that no longer votes only gets warnings about ports, so that it can be repaired.
+- `restore before` fails `startup` only for etcd's ports and the restored server's 9345. That can \
+be accepted too.
 - An upgrade may change the version, and a replaced host has gates of its own for its first start.
 - `restore` compares the version with its snapshot, and corrects the servers' tokens itself.
 
-The gates C.1, C.2 and P1 also test the ports between the servers, and health warns with \
-[`H35.port-blocked`](findings.md#h35-api-servers).
+The gates C.1, C.2 and P1 also test the ports between the servers, and fail for any that is blocked. \
+Health fails with [`H35.port-blocked`](findings.md#h35-api-servers), which also stops the `before` \
+of a roll or a replacement.
 
 If a drill cannot measure an obstacle, it goes on with a note. The first two rows are exceptions: \
 only a plain drill goes on without their answer.

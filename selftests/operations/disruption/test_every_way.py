@@ -1,4 +1,4 @@
-"""Crosses every way to take a node down with every obstacle."""
+"""Crosses every obstacle with every caller that measures a cluster or takes a node down."""
 
 import re
 from dataclasses import replace
@@ -19,7 +19,7 @@ from selftests.operations.restore.test_startup import add_settings
 from selftests.project.tree import modules
 
 TARGETS = (SECOND, AGENT)
-RESPONSES = {"R": Response.REFUSED, "w": Response.WARNS, "-": Response.NOT_APPLICABLE}
+ETCD_PORT, ONE_SUPERVISOR = "a port of etcd", "one supervisor"
 
 
 def inject(faults, lab):
@@ -48,6 +48,10 @@ def install_next_release(lab):
         install_rke2(lab.world, lab.world.hosts[name], "v1.37.0+rke2r1")
 
 
+def block(port, name):
+    return partial(inject, f"port-closed: {{node: {name}, port: {port}}}"), f"listens on TCP {port}"
+
+
 def cordon_other_agents(lab, limit=None):
     others = [agent.name for agent in lab.cluster.workers if agent.name != AGENT]
     inject(", ".join(f"node-cordoned: {name}" for name in others[:limit]), lab)
@@ -58,16 +62,16 @@ OBSTACLES = {
     Question.KILLALL: (partial(inject, "old-killall, database-mounted"), "delete RKE2's data"),
     Question.QUORUM: (
         partial(inject, f"etcd-member-down: {THIRD}"),
-        "would lose quorum|etcd is already down",
+        "would lose quorum|etcd is already down|etcd on \\S+ is unhealthy",
     ),
-    Question.OUTAGE: (leave_two_members, "needs both for quorum|1 of 2 left"),
+    Question.OUTAGE: (leave_two_members, "needs both for quorum|1 of 2 left|etcd has 2 members"),
     Question.API: (
         partial(inject, f"api-refused: {FIRST}, api-refused: {THIRD}"),
         "its API server is not ready",
     ),
     Question.VIP: (
         partial(inject, f"keepalived-stopped: {FIRST}, keepalived-stopped: {THIRD}"),
-        "can take over the VIP",
+        "can take over the VIP|keepalived.service is loaded, inactive",
     ),
     Question.DATASTORE: (
         lambda lab: add_settings(lab, SECOND, "cluster-reset: true"),
@@ -78,15 +82,14 @@ OBSTACLES = {
     Question.REJOIN: (partial(configure, "token: only-for-{}"), "token is not the cluster's"),
     Question.SAME_VERSION: (install_next_release, "v1.37.0"),
     Question.VOLUMES: (partial(inject, "longhorn-degraded"), "is degraded"),
-    Question.PORTS: (
-        partial(inject, f"port-closed: {{node: {FIRST}, port: 9345}}"),
-        "listens on TCP 9345",
-    ),
+    Question.PORTS: block(6443, FIRST),
+    ETCD_PORT: block(2380, THIRD),
+    ONE_SUPERVISOR: block(9345, THIRD),
     Question.OTHER_AGENTS: (
         partial(cordon_other_agents, limit=1),
-        "already unavailable|been cordoned",
+        "already unavailable|(been|is) cordoned",
     ),
-    Question.LAST_AGENT: (cordon_other_agents, "is the last agent|been cordoned"),
+    Question.LAST_AGENT: (cordon_other_agents, "is the last agent|(been|is) cordoned"),
     Question.MOUNTS: (
         partial(inject, f"volume-mounted: {SECOND}, volume-mounted: {AGENT}"),
         "would unmount volumes",
@@ -94,31 +97,60 @@ OBSTACLES = {
 }
 """How each obstacle is caused, and a pattern for the message that names it."""
 
-# The letters are in the order of OBSTACLES, in groups: the way in and killall; the remaining
-# servers; the node's return; volumes and ports; the other agents and mounts.
+NOT_APPLICABLE = {
+    "a": "only an agent goes down, and it does not depend on this",
+    "b": "no host reboots while the suite needs its connections",
+    "d": "a drain stops nothing",
+    "g": "other gates of the same caller decide this",
+    "k": "the suite sends no killall script",
+    "m": "nothing goes down, and what is not measured here is measured before a node does",
+    "n": "the host is rebuilt, and the gates `next.join-*` check its successor",
+    "o": "all servers are stopped on purpose",
+    "r": "it is a recovery, which nothing may delay unless it would make the recovery fail",
+    "s": "a server goes down, whose role no agent has",
+    "u": "only the undo restarts the node, and an undo never waits",
+    "v": "changing the version is the purpose",
+}
+"""Why a caller neither stops nor warns."""
+WARNS = {
+    "C": "a cordon may be intended, and nothing goes down",
+    "H": "the cluster still works, and nothing goes down",
+    "L": "another agent still takes the pods",
+    "O": "the author may intend this, and has an authorization",
+    "P": "it is a recovery, and no member needs this port to rejoin",
+    "S": "every node still reaches another supervisor",
+}
+"""Why a caller only warns."""
+
+# `R` is a stop, and any other letter is a reason above. The cells are in the order of OBSTACLES,
+# in groups: the way in and killall; the remaining servers; the node's return; volumes; ports; the
+# other agents and mounts.
 WAYS = {
-    "ControlPlaneOutage": ("-R RRRR RRRRR RR --R", Caller.DRILL, ways.try_outage),
-    "WorkerDrain": ("-- ---- ----- R- ---", Caller.DRILL, ways.try_drain),
-    "WorkerReboot": ("R- ---- -RRRR RR ---", Caller.DRILL, ways.try_reboot),
-    "RestoreDrill": ("-R ---- RRRRR RR --R", Caller.RESTORE_DRILL, ways.try_restore_drill),
-    "restore": ("-- ---- RRRR- -w ---", Caller.RESTORE, ways.try_restore),
+    "health": ("bk RHRR RmmmR H RRS RRk", None, ways.try_health),
+    "gates": ("bk RmgR mmmmm m RRR CCk", None, ways.try_gates),
+    "replacement": ("bk RRRR RnnnR R RRS RRk", None, ways.try_replacement),
+    "ControlPlaneOutage": ("bR RRRR RRRRR R RRS ssR", Caller.DRILL, ways.try_outage),
+    "WorkerDrain": ("bk aaaa adddd R ddd ggk", Caller.DRILL, ways.try_drain),
+    "WorkerReboot": ("Rk aaaa aRRRR R RaS ggk", Caller.DRILL, ways.try_reboot),
+    "RestoreDrill": ("bR oooo RRRRR R RRR ssR", Caller.RESTORE_DRILL, ways.try_restore_drill),
+    "restore": ("bk oooo RRRRg r PRP ssk", Caller.RESTORE, ways.try_restore),
     "rollback": (
-        "-R ---- RRRR- -w ---",
+        "bR oooo RRRRv r PRP ssr",
         Caller.RESTORE,
         partial(ways.try_restore, is_rollback=True),
     ),
     "CommandDrill with a restart in its undo": (
-        "-- R--- RRRRR -- ---",
+        "bk Ruuu RRRRR u uuu ssk",
         Caller.COMMAND_DRILL,
         partial(ways.try_command_drill, "true", undo=ways.RESTART),
     ),
 }
 for command, target, with_engine, plain in [
-    (ways.STOP, SECOND, "-- RRRR RRRRR RR ---", "-- RwRw RRRRw Rw ---"),
-    (ways.KILLALL, SECOND, "-R RRRR RRRRR RR --w", "-R RwRw RRRRw Rw --w"),
-    (ways.REBOOT, SECOND, "R- RRRR RRRRR RR ---", "w- RwRw RRRRw Rw ---"),
-    (ways.DRAIN, SECOND, "-- ---- ----- R- wR-", "-- ---- ----- w- ww-"),
-    (ways.KILLALL, AGENT, "-- ---- -RRRR RR wRw", "-- ---- -wwww ww www"),
+    (ways.STOP, SECOND, "bk RRRR RRRRR R RRS ssk", "bk RORR RRRRO R RRS ssk"),
+    (ways.KILLALL, SECOND, "bR RRRR RRRRR R RRS ssO", "bR RORR RRRRO R RRS ssO"),
+    (ways.REBOOT, SECOND, "Rk RRRR RRRRR R RRS ssk", "Ok RORR RRRRO R RRS ssk"),
+    (ways.DRAIN, SECOND, "bk aaaa adddd R ddd LRk", "bk aaaa adddd R ddd LRk"),
+    (ways.KILLALL, AGENT, "ba aaaa aRRRR R RaS LRO", "ba aaaa aRRRO R RaS LRO"),
 ]:
     WAYS[f"CommandDrill {command} on {target}"] = (
         with_engine,
@@ -131,21 +163,19 @@ for command, target, with_engine, plain in [
         partial(ways.try_plain_drill, command, target=target),
     )
 for kind in RollKind:
-    # An upgrade changes the version, and a replaced host has the gates `next.join-*` instead.
-    exceptions = {
-        RollKind.UPGRADE: "-- RRRR RRRR- Rw RR-",
-        RollKind.REPLACE: "-- RRRR ----R R- RR-",
-    }
-    WAYS[kind] = (
-        exceptions.get(kind, "-- RRRR RRRRR Rw RR-"),
-        Caller.ROLL,
-        partial(ways.try_roll, kind),
-    )
+    if kind is not RollKind.REPLACE:
+        row = f"bk RRRR RRRR{'v' if kind is RollKind.UPGRADE else 'R'} R RRS RRk"
+        WAYS[kind] = (row, Caller.ROLL, partial(ways.try_roll, kind))
 
 
 def read_row(name):
+    responses = {
+        "R": Response.REFUSED,
+        **dict.fromkeys(WARNS, Response.WARNS),
+        **dict.fromkeys(NOT_APPLICABLE, Response.NOT_APPLICABLE),
+    }
     letters = WAYS[name][0].replace(" ", "")
-    return dict(zip(OBSTACLES, map(RESPONSES.get, letters), strict=True))
+    return {key: responses[letter] for key, letter in zip(OBSTACLES, letters, strict=True)}
 
 
 def observe_response(name, lab, pattern):
@@ -158,7 +188,7 @@ def observe_response(name, lab, pattern):
 
 
 @pytest.mark.thorough
-@pytest.mark.parametrize("question", Question)
+@pytest.mark.parametrize("question", OBSTACLES)
 def test_each_way_responds_to_the_obstacle_as_the_table_says(request, question):
     needs_agents = question in {Question.OTHER_AGENTS, Question.LAST_AGENT}
     lab = request.getfixturevalue("lab_with_agents" if needs_agents else "lab")
@@ -178,7 +208,8 @@ def test_no_way_objects_to_a_healthy_cluster(lab):
 def test_the_rows_of_each_caller_add_up_to_its_policy(caller):
     rows = [read_row(name) for name in WAYS if WAYS[name][1] is caller]
     for question in Question:
-        strictest = min((row[question] for row in rows), key=list(Response).index)
+        keys = [question, ETCD_PORT] if question is Question.PORTS else [question]
+        strictest = min((row[key] for row in rows for key in keys), key=list(Response).index)
         assert strictest is POLICIES[caller][question], question
 
 

@@ -6,7 +6,9 @@ from functools import partial
 from types import SimpleNamespace
 from unittest.mock import MagicMock, patch
 
+from rke2_acceptance.cluster.inventory.health_checks import CHECKS, explain_left_out
 from rke2_acceptance.cluster.queries.context import Context
+from rke2_acceptance.cluster.queries.findings import Level
 from rke2_acceptance.cluster.queries.requests import HostCommand
 from rke2_acceptance.components.control_plane.outage import ControlPlaneOutage
 from rke2_acceptance.components.restore_drill.preflight import require_restore_preconditions
@@ -16,12 +18,15 @@ from rke2_acceptance.drills.command_drill import CommandDrill
 from rke2_acceptance.drills.locks import DrillRefusedError
 from rke2_acceptance.drills.run_drill import run_drill
 from rke2_acceptance.operations.disruption.model import Question
-from rke2_acceptance.procedures.rolls.events import EventType
+from rke2_acceptance.operations.health.context import HealthContext
+from rke2_acceptance.operations.health.registry import run_health_check
+from rke2_acceptance.procedures.rolls.events import EventType, RollKind
 from rke2_acceptance.session.changes.drill_activity import DrillActivity
 from rke2_acceptance.session.changes.health import DRILL_HEALTH_CHECKS
 from rke2_acceptance.session.changes.server_guard import ServerGuard
+from selftests.components.gate_runner import run_gate
 from selftests.drills.refusals.harness import Hosts
-from selftests.operations.restore.harness import AGENT, SECOND, LabClient
+from selftests.operations.restore.harness import AGENT, FIRST, SECOND, LabClient
 from selftests.operations.rolls.harness import RollLab
 
 STOP = "systemctl stop rke2-server"
@@ -29,6 +34,7 @@ RESTART = "systemctl restart rke2-server"
 KILLALL = "rke2-killall.sh"
 REBOOT = "systemctl reboot"
 DRAIN = f"kubectl drain {AGENT}"
+_HEALTH_CHECKS = [check.id for check in CHECKS]
 
 
 @dataclass
@@ -152,6 +158,42 @@ def try_roll(kind, lab):
             limits = {"roll_recovery": 0.0, "roll_settle": 0.0}
             result = rolls.run_step("next", SECOND, gates=[question], limits=limits)
             outcome.refusals += result.failures.values()
+    return outcome
+
+
+def try_replacement(lab):
+    """Run health as `before` does, ahead of the removal, and then the gates of `next`."""
+    outcome = try_roll(RollKind.REPLACE, lab)
+    rolls = RollLab(None, None, Client(lab))
+    rolls.create_roll(RollKind.REPLACE, nodes=[SECOND])
+    _sort(rolls.build_context("before.health").check_health(*_HEALTH_CHECKS), outcome)
+    return outcome
+
+
+def try_health(lab):
+    outcome, client = Outcome(), Client(lab)
+    for check_id in _HEALTH_CHECKS:
+        if not explain_left_out(lab.cluster, check_id):
+            context = HealthContext.without_history(lab.cluster, client, check_id)
+            _sort(run_health_check(context), outcome)
+    return outcome
+
+
+def _sort(findings, outcome):
+    outcome.refusals += [finding for finding in findings if finding.level is Level.FAIL]
+    outcome.warnings += [finding for finding in findings if finding.level is Level.WARN]
+
+
+def try_gates(lab):
+    """Run the read-only gates about the servers and the nodes."""
+    outcome, client = Outcome(), Client(lab)
+    client.forget = client.clear_cache
+    client.inconclusive_requests = {}
+    client.record_evidence = MagicMock()
+    for gate in ("C.1", "C.2", "C.3", "C.4", "D2.nodes"):
+        result = run_gate(client, gate, FIRST)
+        outcome.refusals += [result.text] if result.verdict == "FAIL" else []
+        outcome.warnings += result.facts.get("remarks", [])
     return outcome
 
 

@@ -18,7 +18,7 @@ from selftests.operations.diagnosis.examination.test_reduction import NOW, klog,
 JAMMED = "Failed to turn the gearbox"
 STUCK = "Unable to lift the lever"
 WAITING = "Waiting for the gearbox"
-BALANCER = 'Failed to renew: Get "https://127.0.0.1:6443/a": net/http: TLS handshake timeout'
+BALANCER = 'Failed to renew: Get "https://127.0.0.1:6443/livez": net/http: TLS handshake timeout'
 HARMLESS = "Failed to set sysctl"
 TENANTS = Focus(["data"], tenant_namespaces=frozenset({"shop"}))
 

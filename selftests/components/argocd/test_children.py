@@ -4,6 +4,7 @@ from unittest.mock import Mock
 
 import pytest
 
+from rke2_acceptance.cluster.queries.finding_codes import FindingCode
 from rke2_acceptance.cluster.queries.findings import Level, get_level
 from rke2_acceptance.cluster.queries.json_models import convert_json
 from rke2_acceptance.cluster.queries.kube.argocd import ApplicationSetObject
@@ -90,6 +91,15 @@ def test_an_accepted_child_may_get_a_commit_but_no_further_fault():
     assert get_identity(DEGRADED, {"status.sync.status": "OutOfSync"}) == get_identity(DEGRADED)
     assert get_identity(DEGRADED, ERROR) > get_identity(DEGRADED)
     assert not get_identity(DEGRADED) <= get_identity(ERROR)
+
+
+def test_the_card_offers_to_accept_a_degraded_child_with_its_unhealthy_objects():
+    health = {"status": "Degraded", "message": "it is stuck"}
+    row = {"kind": "Deployment", "namespace": "shop", "name": "web", "health": health}
+    (finding,) = list_findings(web=application(DEGRADED, {"status.resources": [row]}))
+    assert finding.code == FindingCode.TOLERABLE
+    # Stored acceptances of the root have the same words.
+    assert finding.identity[-1].endswith(": Deployment shop/web is Degraded: it is stuck")
 
 
 def test_only_a_child_that_is_not_degraded_may_share_the_card_of_the_repository():

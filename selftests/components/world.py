@@ -10,6 +10,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from rke2_acceptance.cluster.inventory.loader import load_inventory
+from rke2_acceptance.cluster.queries.host.clocks import CLOCK_COMMAND
 from rke2_acceptance.cluster.queries.requests import (
     ApiGet,
     CommandResult,
@@ -236,6 +237,7 @@ def _set_host_replies(world, node, applied):
     """Set the replies that a server gives even before RKE2 is applied."""
     node_addresses = [f"{ADDRESSES[node]}/23"] + (["10.72.0.20/23"] if node == applied[0] else [])
     world.say(node, ADDRS, Reply(addresses(*node_addresses)))
+    world.say(node, CLOCK_COMMAND, Reply(f"{AT.timestamp():.0f}\n"))
     world.say(node, CURL, Reply("\n000", rc=77))
     (journal,) = Keepalived.is_in_fault.first_requests(world.cluster, world.cluster.node(node))
     world.say(node, journal.command, Reply(""))

@@ -7,7 +7,7 @@ from types import SimpleNamespace
 import pytest
 
 from rke2_acceptance.cluster.queries.context import WARNINGS
-from rke2_acceptance.cluster.queries.host.clocks import CLOCK_COMMAND
+from rke2_acceptance.cluster.queries.kube.pods import Pods
 from rke2_acceptance.components.pods import restart_loops
 from selftests.components.gate_runner import run_gate
 from selftests.components.joined import at
@@ -27,7 +27,6 @@ def world(monkeypatch):
         fromtimestamp=datetime.fromtimestamp,
     )
     monkeypatch.setattr(restart_loops, "datetime", clock)
-    world.say(SERVER, CLOCK_COMMAND, Reply(f"{AT.timestamp():.0f}\n"))
     world.say(SERVER, "grep btime /proc/stat", Reply("btime 1\n"))
     return world
 
@@ -91,9 +90,15 @@ def test_a_cleared_container_only_warns(world):
     assert len(outcome.facts[WARNINGS]) == 1
 
 
-def test_a_healthy_cluster_costs_only_the_two_lists(world):
-    assert WARNINGS not in run_gate(world, "C.4").expect("PASS").facts
-    assert len(world.sent) == 2
+def test_a_loop_of_long_ago_costs_no_request_after_the_opening_batch(world):
+    outcome = run_c4(world, list_pods(running(86_400), ended=86_700)).expect("PASS")
+    assert WARNINGS not in outcome.facts
+    assert set(world.sent[1:]) == set(Pods.control_plane.first_requests(world.cluster))
+
+
+def test_an_unreadable_clock_does_not_stop_the_gate(world):
+    world.silence(SERVER)
+    run_gate(world, "C.4").expect("PASS")
 
 
 def test_a_server_without_listed_pods_is_reported_as_not_checked(world):

@@ -76,6 +76,10 @@ REWORDINGS: Final[Mapping[str, Sequence[_Revert]]] = {
     "0.12.0": (
         _revert_toleration_details,
         Rewording(
+            r"(.+ is not valid YAML at line \d+, so RKE2 would not start); found .+",
+            {"observed": r"\1"},
+        ),
+        Rewording(
             r"(node `.+`) is not in the inventory, but has the address of \S+",
             {"observed": r"\1 is registered but not in the inventory"},
         ),

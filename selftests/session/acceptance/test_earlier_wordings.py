@@ -72,6 +72,7 @@ def test_an_accepted_first_hop_stays_accepted(expected, has_digests):
             ),
         ),
         (Finding(INVALID_YAML), Finding(f"{INVALID_YAML}; found a tab in line 3")),
+        (Finding(INVALID_YAML), Finding(f"{INVALID_YAML}; found a no-break space in line 2")),
         (
             Finding(f"{INVALID_YAML}; found a tab in line 3: indent with spaces"),
             Finding(INVALID_YAML),

@@ -676,7 +676,7 @@ H34.unreachable:
   meaning: An API server cannot reach a kubelet, so logs and exec fail for its pods.
   limit: >-
     A kubelet must answer within {kubelet_request} s. With SSH, each server's own API server is also
-    tried, with up to 16 nodes.
+    tried with every node.
   diagnose: >-
     Check that the kubelet runs, that the node reaches every server on TCP 9345, and that TCP 10250
     is open between the nodes.

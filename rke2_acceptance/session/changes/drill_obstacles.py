@@ -39,7 +39,7 @@ class ObstacleCheck:
     list_excused: Callable[[Node], Collection[Question]]
     add_note: Callable[[str], object]
     warn: Callable[[Finding], object]
-    _before_cordon: dict[Node, dict[Question, Findings]] = field(default_factory=dict)
+    _before_cordon: dict[Node, Assessment] = field(default_factory=dict)
 
     def check(
         self,
@@ -54,7 +54,7 @@ class ObstacleCheck:
         kinds = dict.fromkeys(filter(None, map(DISRUPTION_KINDS.get, effects)))
         for kind in kinds:
             assessment = self._assess(node, kind, questions)
-            assessment.refusals.update(self._before_cordon.get(node, {}))
+            assessment.refusals.update(self._list_hidden_by_cordon(node))
             action = "drains" if kind is DisruptionKind.DRAIN else "stops"
             self._respond(node, assessment, binding, f"{action} {node.name}")
         if kinds:
@@ -64,9 +64,18 @@ class ObstacleCheck:
             assessment = self._assess(node, DisruptionKind.STOP, [Question.VIP])
             self._respond(node, assessment, binding, f"stops keepalived on {node.name}")
         if CommandEffect.CORDON in effects and Question.LAST_AGENT in binding:
-            # Once it is cordoned, the node no longer counts as the last agent that takes pods.
-            assessment = self._assess(node, DisruptionKind.DRAIN, [Question.LAST_AGENT])
-            self._before_cordon.setdefault(node, assessment.refusals)
+            questions = [Question.OTHER_AGENTS, Question.LAST_AGENT]
+            assessment = self._assess(node, DisruptionKind.DRAIN, questions)
+            if assessment.refusals:
+                self._before_cordon[node] = assessment
+
+    def _list_hidden_by_cordon(self, node: Node) -> dict[Question, Findings]:
+        """Return the obstacle of a node that was the last agent until the test cordoned it."""
+        if (earlier := self._before_cordon.get(node)) is None:
+            return {}
+        # The test may have put another agent back into service since then.
+        others = self._assess(node, DisruptionKind.DRAIN, [Question.OTHER_AGENTS])
+        return earlier.refusals if others.warnings == earlier.warnings else {}
 
     def _assess(
         self, node: Node, kind: DisruptionKind, questions: Iterable[Question]

@@ -96,6 +96,8 @@ def test_a_plain_drill_does_not_drain_the_last_agent(lab_with_agents, is_cordone
         send(activity, lab, f"kubectl cordon {AGENT}")
     with pytest.raises(DrillRefusedError, match="is the last agent"):
         send(activity, lab, ways.DRAIN)
+    send(activity, lab, f"kubectl uncordon {lab.cluster.workers[-1].name}")
+    ways.announce_command(activity, SECOND, ways.DRAIN)
 
 
 def test_a_plain_drill_may_take_every_agent_out_of_service_itself(lab_with_agents):

@@ -58,7 +58,7 @@ EXEMPT = {
     "procedures.runbook.recovery._WORKERS": OWN_RULES,
     "records.report.rolls._NODE_CHANGES": OWN_RULES,
     "session.changes.server_guard._check_servers": OWN_RULES,
-    "session.changes.server_guard._describe_stop": OWN_RULES,
+    "session.changes.leftovers.describe_stop": OWN_RULES,
     "session.own_gates.halves.format_advice": NO_ADVICE,
 }
 """The functions and constants whose texts need no declaration beside them, and why."""

@@ -149,5 +149,5 @@ def test_a_plain_drills_cordon_and_timer_are_known_before_they_are_sent(lab):
     activity.record_requests([KubeChange("PATCH", f"/api/v1/nodes/{THIRD}", 1.0, body)])
     assert activity.guard.left_behind == [f"{AGENT} cordoned", f"{THIRD} cordoned"]
     assert not activity.guard.has_timer
-    ways.announce_command(activity, SECOND, "systemd-run --on-active=60 /root/undo.sh")
+    ways.announce_command(activity, SECOND, "systemd-run --on-active=60 /usr/local/bin/undo")
     assert activity.guard.has_timer

@@ -7,12 +7,14 @@ import pytest
 from rke2_acceptance.cluster.inventory.limits import Limits
 from rke2_acceptance.cluster.queries.polling import node_join_policy
 from rke2_acceptance.cluster.queries.runbook_limits import (
+    RAISED_LIMITS_FACT,
     RUNBOOK_LIMITS,
     apply_limit,
     collect_raised_limits,
     format_raised_limits,
 )
 from selftests.project.tree import ROOT
+from selftests.session.suite import log_lines, suite
 
 
 @pytest.mark.parametrize(
@@ -41,3 +43,17 @@ def test_every_timeout_of_the_runbook_is_watched():
     # A longer wait for the isolated pod is stricter.
     timeouts = {key for key in keys if not key.endswith("_poll")} - {"netpol_probe"}
     assert timeouts == RUNBOOK_LIMITS.keys() - {"outage_longest", "outage_window"}
+
+
+@pytest.mark.thorough
+def test_a_run_logs_the_limit_only_for_the_gates_that_apply_it(tmp_path):
+    scenario = tmp_path / "raised.yaml"
+    scenario.write_text("name: raised\nfaults:\n  - limit: {name: vip_settle, value: 77}\n")
+    options = ("--lab", f"--reports={tmp_path}", f"--scenario={scenario}", "--attest=0.3=seen")
+    result = suite("-m", "gate_0 or gate_b", "--operator=Ada", *options)
+    deviation = "passed with vip_settle raised from 10 to 77 s"
+    assert f"deviation: B.2 {deviation}" in result.text
+    facts = {line["gate"]: line["facts"] for line in log_lines(tmp_path) if line["kind"] == "gate"}
+    raised = {gate for gate in facts if RAISED_LIMITS_FACT in facts[gate]}
+    assert raised == {"B.2", "B.3"}
+    assert facts["B.2"][RAISED_LIMITS_FACT] == deviation

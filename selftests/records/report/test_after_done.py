@@ -107,13 +107,12 @@ def test_an_abandoned_upgrade_counts_if_it_has_changed_a_node(done, event, versi
 
 def test_a_rebuilt_cluster_inherits_no_step_statement_approval_or_roll(done):
     done.add(LineKind.RUN_START, nodes=NODES, adopting=["W-1"]).bind()
-    approve(attest(done, "rollback"))
+    approve(attest(done.decide("F0.plan", digest="5e" * 32), "rollback"))
     open_roll(done).reserve(SERVER).fail_node(SERVER)
     new = LogBuilder()
     for story in (done, new):
-        story.add(LineKind.RUN_START, nodes=NODES, mode="lab", command="pytest --lab").bind(
-            OTHER_IDENTITY
-        )
+        story.add(LineKind.RUN_START, nodes=NODES, mode="lab", command="pytest --lab")
+        story.bind(None).decide("0.8", "DEFERRED", identity=None).bind(OTHER_IDENTITY)
         story.decide("B.1", identity=OTHER_IDENTITY)
     assert list_steps(done) == list_steps(new)
     assert get_marks(done) == get_marks(new)
@@ -153,7 +152,7 @@ def test_an_approval_names_changes_that_leave_every_row_as_it_was(done):
     approve(done.decide("C.6", **{RAISED_LIMITS_FACT: RAISED})).decide("C.6")
     finish_roll(done, "reboot")
     assert list_changes(done) == [
-        f"ended deviation C.6: {RAISED}",
+        "a deviation of C.6 has ended",
         "maintenance (reboot) is completed: 1 of 1 node passed",
     ]
     assert "etcd was restored" in list_changes(done.restore())

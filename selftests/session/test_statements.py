@@ -28,6 +28,7 @@ def test_a_secret_leaves_the_text_and_the_command_line(typed, stored, monkeypatc
         "Applied 4f2a9c1e7b4d4e8a9c6f1a2b3c4d5e6f7a8b9c0d for v1.36.4+rke2r1",
         "2026-08-30, https://wiki.example.com/ops/F6-drills/2026#result, OPS-1234",
         "the snapshot has sha256:" + "9d4c1f7e" * 8,
+        "the fsid is 6C4F1D3E-8A07-4B5C-9D21-0F5E7A9B3C64",
         "Ada saw that csi-vol-3f2a9c1e-7b4d-4e8a-9c2f-1a2b3c4d5e6f is gone",
     ],
 )

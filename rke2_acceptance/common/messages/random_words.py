@@ -31,7 +31,7 @@ _RARE_PAIR: Final = re.compile(
 """Matches before two characters that seldom follow each other in a name, except in `k8s`."""
 _IDENTIFIER: Final = re.compile(
     # An address, a container, a part of a UID, an etcd member, a commit or a digest.
-    r"(?:0x)?[0-9a-f]{10,16}|[0-9a-f]{40}|[0-9a-f]{64}"
+    r"(?:0x)?[0-9a-f]{10,16}|[0-9a-f]{40}|[0-9a-f]{64}|(?<=-[0-9A-F]{4}-)[0-9A-F]{12}"
     # The end of a name. In a long pod name, no hyphen separates the hash from the suffix.
     r"|(?<=-)(?:[a-z0-9]{10,12}|[bcdfghjklmnpqrstvwxz2456789]{13,15}|[0-9a-f]{17})"
     # The hash in the name of a pod of Longhorn, Rook or the upgrade controller.

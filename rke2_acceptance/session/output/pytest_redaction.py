@@ -16,6 +16,7 @@ from _pytest.config import ConftestImportFailure
 from _pytest.junitxml import xml_key
 
 from rke2_acceptance.common.messages.quotes import mask_quote
+from rke2_acceptance.common.messages.random_words import declare_names
 from rke2_acceptance.records.applylog.redaction.redact import REDACTOR, is_secret_field
 from rke2_acceptance.records.applylog.redaction.secret_names import REDACTED_MARKER
 from rke2_acceptance.session.checks.subprocesses import remember_failed_processes
@@ -47,6 +48,8 @@ def install_redaction(config: pytest.Config) -> None:
         REDACTOR.declare_public(
             [cluster.name, cluster.admin_host, *(node.name for node in cluster.nodes)]
         )
+        # Attestations must name these, so their mask has to keep them.
+        declare_names([*cluster.vms, cluster.ceph.pool if cluster.ceph else ""])
     if logs := config.pluginmanager.getplugin("logging-plugin"):
         _redact_log_handler(logs.log_file_handler)
     if cache := getattr(config, "cache", None):

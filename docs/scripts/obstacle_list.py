@@ -41,9 +41,13 @@ the node's next start. The undo itself never waits.
 - A plain drill is a test of yours that sends its own commands. It may stop all servers on \
 purpose, so it is refused for etcd's quorum only if another member was down before it began. For \
 example, it may not stop cp1 while cp3 has failed. Apart from the killall script, the other \
-obstacles refuse only its first stop of a working server, and are warnings for an agent or a \
-drain. The API and volumes do not refuse it once it has taken a server down. In its teardown, only \
-the killall script and the datastore do.
+obstacles refuse only its first stop or drain of each working node. The VIP also refuses a stop of \
+keepalived. In its teardown, only the killall script and the datastore refuse, unless the node's \
+stop was refused before.
+- What a plain drill has caused itself only warns. For example, it may drain every agent in turn, \
+or stop keepalived on every server. The API and the VIP do not refuse it once it has taken a \
+server down, and the volumes do not once it has stopped or drained a node. It may also cause an \
+outage of a small cluster, change RKE2's version or reboot a jump host, which can be its purpose.
 - A blocked port 9345 only warns while each node reaches that of another server, which stays up. \
 A member of etcd that no longer votes only gets warnings about ports, so that it can be repaired.
 - `restore before` fails `startup` only for etcd's ports and the restored server's 9345. That can \

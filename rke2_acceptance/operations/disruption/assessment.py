@@ -53,7 +53,7 @@ from rke2_acceptance.operations.disruption.policy import (
 )
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Mapping, Sequence
+    from collections.abc import Callable, Iterable, Mapping, Sequence
 
     from rke2_acceptance.cluster.inventory.cluster import Cluster, Node
     from rke2_acceptance.cluster.queries.requests import (
@@ -185,8 +185,8 @@ def assess(
 
 
 def _locate(
-    findings: Sequence[Finding], question: Question, disruption: Disruption
-) -> Sequence[Finding]:
+    findings: Iterable[Finding], question: Question, disruption: Disruption
+) -> Iterable[Finding]:
     """Attribute blocked ports to the node that stops, so that one acceptance covers them all."""
     if question is not Question.PORTS or len(disruption.nodes) != 1:
         return findings

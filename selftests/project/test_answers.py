@@ -34,7 +34,7 @@ def _get_gate_id(test):
     (gate,) = (
         str(decorator.args[0].value)
         for decorator in test.decorator_list
-        if isinstance(decorator, ast.Call) and isinstance(decorator.args[0], ast.Constant)
+        if isinstance(decorator, ast.Call) and ast.unparse(decorator.func) == "gate"
     )
     return gate
 

@@ -6,6 +6,7 @@ and keeps an upgrade of the suite from looking like one. `make docs` writes the 
 
 from __future__ import annotations
 
+import ast
 import hashlib
 import json
 from pathlib import Path
@@ -17,6 +18,8 @@ from rke2_acceptance.procedures.gates import code
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
+    from rke2_acceptance.procedures.model.declarations import GateDeclaration
+
 DIGESTS_FILE: Final = Path(__file__).with_suffix(".json")
 _HELPERS: Final = tuple(
     SUITE_DIR / "tests" / f"{name}.py" for name in ("helpers", "retries", "sentences", "taints")
@@ -25,8 +28,8 @@ _HELPERS: Final = tuple(
 _DIGEST_LENGTH: Final = 12
 
 
-def list_edited_tests(tests: Mapping[str, tuple[Path, int]]) -> tuple[tuple[str, str], ...]:
-    """Return the ID and the digest of each edited gate, given the file and line of each test."""
+def list_edited_tests(tests: Mapping[GateDeclaration, Path]) -> tuple[tuple[str, str], ...]:
+    """Return the ID and the digest of each edited gate, given the file of each test."""
     released = json.loads(DIGESTS_FILE.read_bytes())
     # Hashing the files takes a small fraction of the time that their syntax trees take.
     if _hash_files(tests) == released["files"]:
@@ -34,24 +37,43 @@ def list_edited_tests(tests: Mapping[str, tuple[Path, int]]) -> tuple[tuple[str,
     return tuple(sorted(_compute_digests(tests).items() - released["gates"].items()))
 
 
-def render_digests(tests: Mapping[str, tuple[Path, int]]) -> str:
+def render_digests(tests: Mapping[GateDeclaration, Path]) -> str:
     """Return the content of `DIGESTS_FILE` for these tests."""
     digests = {"files": _hash_files(tests), "gates": _compute_digests(tests)}
     return json.dumps(digests, indent=2) + "\n"
 
 
-def _hash_files(tests: Mapping[str, tuple[Path, int]]) -> str:
+def render_runbook(tests: Mapping[GateDeclaration, Path]) -> str:
+    """Return the content of `runbook/released.json` for these tests, with one line for each."""
+    index, lines = code.SourceIndex(), []
+    for test, path in tests.items():
+        limit = _find_named_limit(index.get_functions(path)[test.line])
+        stated = json.dumps([test.claim, test.label, test.after, limit])
+        lines.append(f"  {json.dumps(test.id)}: {stated}")
+    return "{\n" + ",\n".join(lines) + "\n}\n"
+
+
+def _find_named_limit(test: ast.AST) -> str:
+    """Return the key that a test passes as in `within="nodes_ready"`, or an empty string."""
+    for node in ast.walk(test):
+        match node:
+            case ast.keyword("within", ast.Constant(str(key))):
+                return key
+    return ""
+
+
+def _hash_files(tests: Mapping[GateDeclaration, Path]) -> str:
     """Return one SHA-256 of the files that contain the tests and their helpers."""
-    paths = sorted({*_HELPERS, *(path for path, _ in tests.values())})
+    paths = sorted({*_HELPERS, *tests.values()})
     return hashlib.sha256(
         b"".join(path.read_bytes() for path in paths if path.is_file())
     ).hexdigest()
 
 
-def _compute_digests(tests: Mapping[str, tuple[Path, int]]) -> dict[str, str]:
+def _compute_digests(tests: Mapping[GateDeclaration, Path]) -> dict[str, str]:
     """Return the digest of each test with the definitions that it uses."""
     index = code.SourceIndex()
     return {
-        gate_id: index.compute_test_digest(path, line, _HELPERS)[:_DIGEST_LENGTH]
-        for gate_id, (path, line) in tests.items()
+        test.id: index.compute_test_digest(path, test.line, _HELPERS)[:_DIGEST_LENGTH]
+        for test, path in tests.items()
     }

@@ -166,9 +166,10 @@ def _collect_unsimulated(config: pytest.Config, gaps: _Gaps) -> Iterator[None]:
 
 
 def _is_rehearsed(item: pytest.Item) -> bool:
-    """Return whether the test is a user's gate that runs on the embedded lab."""
+    """Return whether the test is a user's gate or an edited one, and runs on the embedded lab."""
     gate = get_gate(item)
-    return bool(item.config.option.lab and get_run(item) and gate and gate.is_declared)
+    is_changed = gate and (gate.is_declared or gate.code_digest)
+    return bool(item.config.option.lab and get_run(item) and is_changed)
 
 
 @contextmanager

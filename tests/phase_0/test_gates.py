@@ -1,10 +1,8 @@
 """Phase 0, preconditions (runbook, "0. Preconditions")."""
 
-# `make docs` generates the comment above each test from
-# rke2_acceptance/procedures/runbook/tables/phase_0.py.
-
 from __future__ import annotations
 
+import secrets
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
@@ -60,9 +58,11 @@ if TYPE_CHECKING:
     from rke2_acceptance.session.run import Run
 
 
-# Claim: ADR-0004 and ADR-0005 are merged in the docs repository.
-# Mode: read-only. What it cannot measure needs --attest. A failure can be accepted.
-@gate("0.1")
+@gate(
+    "0.1",
+    claim="ADR-0004 and ADR-0005 are merged in the docs repository",
+    label="ADR-0004 and ADR-0005 are merged",
+)
 def test_the_decisions_are_merged(
     checkouts: Checkouts, statement: Statement, cluster: Cluster, record: Record
 ) -> None:
@@ -83,10 +83,14 @@ def test_the_decisions_are_merged(
     )
 
 
-# Claim: the infrastructure checkout has the config-directory fix, is on the reviewed branch and is
-# clean.
-# Mode: read-only. A failure can be accepted.
-@gate("0.2")
+@gate(
+    "0.2",
+    claim=(
+        "the infrastructure checkout has the config-directory fix, is on the reviewed branch and "
+        "is clean"
+    ),
+    label="infrastructure checkout: reviewed and clean",
+)
 def test_the_infrastructure_checkout_is_reviewed_and_clean(
     checkouts: Checkouts, record: Record, run: Run
 ) -> None:
@@ -110,9 +114,11 @@ def test_the_infrastructure_checkout_is_reviewed_and_clean(
     )
 
 
-# Claim: branch main is protected: changes are merged only by reviewed pull requests.
-# Mode: a person signs off with --attest. A failure can be accepted.
-@gate("0.3")
+@gate(
+    "0.3",
+    claim="branch main is protected: changes are merged only by reviewed pull requests",
+    label="branch main is protected",
+)
 def test_main_is_protected(statement: Statement) -> None:
     """Runbook 0.3: main is the reviewed line; all changes land by PR; never commit to it directly.
 
@@ -121,10 +127,14 @@ def test_main_is_protected(statement: Statement) -> None:
     statement()
 
 
-# Claim: the join token on the workstation has 32 hex characters and mode 600, and is not tracked by
-# Git.
-# Mode: read-only. A failure can be accepted.
-@gate("0.4")
+@gate(
+    "0.4",
+    claim=(
+        "the join token on the workstation has 32 hex characters and mode 600, and is not tracked "
+        "by Git"
+    ),
+    label="join token: private, not tracked by Git",
+)
 def test_the_join_token_is_private(token_file: TokenFiles, record: Record) -> None:
     """Runbook 0.4: `stat -c '%a' ansible/files/rke2/node-token` → 600; 32 hex; never commit it.
 
@@ -138,10 +148,14 @@ def test_the_join_token_is_private(token_file: TokenFiles, record: Record) -> No
     )
 
 
-# Claim: the rendered Ansible inventory is private, includes localhost, and reaches every VM through
-# the bastion.
-# Mode: read-only. A failure can be accepted.
-@gate("0.5")
+@gate(
+    "0.5",
+    claim=(
+        "the rendered Ansible inventory is private, includes localhost, and reaches every VM "
+        "through the bastion"
+    ),
+    label="Ansible reaches every VM through the bastion",
+)
 def test_the_ansible_inventory_reaches_every_vm(
     ansible_hosts: AnsibleHosts, cluster: Cluster, record: Record
 ) -> None:
@@ -160,9 +174,13 @@ def test_the_ansible_inventory_reaches_every_vm(
     )
 
 
-# Claim: each VM has the Proxmox snapshot pre-rke2-apply, from before the first rke2-server start.
-# Mode: read-only. What it cannot measure needs --attest. A failure can be accepted.
-@gate("0.6")
+@gate(
+    "0.6",
+    claim=(
+        "each VM has the Proxmox snapshot pre-rke2-apply, from before the first rke2-server start"
+    ),
+    label="each VM has its Proxmox snapshot",
+)
 def test_each_vm_has_its_snapshot(
     proxmox: Proxmox, statement: Statement, cluster: Cluster, record: Record, run: Run
 ) -> None:
@@ -191,10 +209,14 @@ def test_each_vm_has_its_snapshot(
         record("observed", "Proxmox no longer lists the snapshot for any VM.")
 
 
-# Claim: the network settings are consistent: VIP and nodes are in the node LAN, networks do not
-# overlap, and TLS names match.
-# Mode: read-only. A failure can be accepted.
-@gate("0.7")
+@gate(
+    "0.7",
+    claim=(
+        "the network settings are consistent: VIP and nodes are in the node LAN, networks do not "
+        "overlap, and TLS names match"
+    ),
+    label="addresses, networks and TLS names agree",
+)
 def test_the_clusters_facts_agree(
     group_variables: AnsibleGroupVariables, cluster: Cluster, record: Record
 ) -> None:
@@ -217,9 +239,13 @@ def test_the_clusters_facts_agree(
     )
 
 
-# Claim: Secrets are encrypted at rest, according to every server's status and to the data in etcd.
-# Mode: creates temporary objects. It may be deferred. A failure cannot be accepted.
-@gate("0.8")
+@gate(
+    "0.8",
+    claim=(
+        "Secrets are encrypted at rest, according to every server's status and to the data in etcd"
+    ),
+    label="Secrets are encrypted at rest",
+)
 def test_secrets_are_encrypted_at_rest(
     *,
     rke2: Rke2,
@@ -239,12 +265,14 @@ def test_secrets_are_encrypted_at_rest(
     record("covered", servers)
     limits = encryption.cluster.limits
     cluster = encryption.cluster
-    status = wait_for_encryption_status(encryption.cluster_status.polling(), wait, limits)
+    poll = encryption.cluster_status.polling()
+    status = wait_for_encryption_status(poll, wait, limits, within=limits.encryption_settles)
     status, pending = exclude_pending_servers(status, rke2.applied_servers())
+    secret = {"apiVersion": "v1", "kind": "Secret", "stringData": {"value": secrets.token_hex(32)}}
     require_no_findings(
         check_all(
             lambda: check_encryption_enabled(status, cluster),
-            lambda: check_secret_encrypted(probe_secret.create_and_read()),
+            lambda: check_secret_encrypted(probe_secret.create_and_read(secret)),
         )
     )
     if pending:
@@ -256,10 +284,14 @@ def test_secrets_are_encrypted_at_rest(
     )
 
 
-# Claim: the workstation is ready: its venv has ansible-core, and it has SSH access to cp01 with
-# sudo.
-# Mode: read-only. A failure can be accepted.
-@gate("0.9")
+@gate(
+    "0.9",
+    claim=(
+        "the workstation is ready: its venv has ansible-core, and it has SSH access to cp01 with "
+        "sudo"
+    ),
+    label="workstation: Ansible and sudo are ready",
+)
 def test_the_controller_is_ready(controller: Workstation, cluster: Cluster, record: Record) -> None:
     """Runbook 0.9: ansible-core 2.21.3 in the venv; the SSH path opens a sudo-capable shell.
 

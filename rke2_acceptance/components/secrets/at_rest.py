@@ -13,7 +13,6 @@ from __future__ import annotations
 
 import json
 import re
-import secrets
 import shlex
 from contextlib import suppress
 from dataclasses import dataclass
@@ -380,16 +379,10 @@ class ProbeSecret:
             PROBE_SECRET_NAMESPACE, format_run_scoped_name("rke2-acceptance-at-rest", self.run)
         )
 
-    def create_and_read(self) -> StoredSecret:
-        """Create the Secret and return how etcd stores it."""
+    def create_and_read(self, secret: Mapping[str, object]) -> StoredSecret:
+        """Create the Secret with this run's name and labels, and return how etcd stores it."""
         metadata = {"name": self.secret.name, "labels": build_ownership_labels(self.run)}
-        content = {"value": secrets.token_hex(32)}
-        manifest = {
-            "apiVersion": "v1",
-            "kind": "Secret",
-            "metadata": metadata,
-            "stringData": content,
-        }
+        manifest = {**secret, "metadata": metadata}
         request = self._build_kubectl_command("create -f -", json.dumps(manifest).encode())
         log = partial(self.log, f"{CREATE_SECRET_STEP_PREFIX}{self.secret.name}", host=request.host)
         if not log(state="sending", command=request.command):

@@ -100,7 +100,7 @@ def test_different_encryption_hashes_are_quoted():
         return ClusterEncryption({"rke-cp01": next(statuses)}, Unknown(LOST))
 
     def poll(_check):
-        wait_for_encryption_status(sample, wait, wetopi().limits)
+        wait_for_encryption_status(sample, wait, wetopi().limits, within=60.0)
 
     lost, quote = lose_connection_after(poll)
     assert lost.code == FindingCode.SSH_UNREACHABLE

@@ -21,9 +21,7 @@ _SECTION = "0. Preconditions"
 GATES: tuple[Gate, ...] = (
     Gate(
         id="0.1",
-        short_title="ADR-0004 and ADR-0005 are merged",
         phase=Phase.ZERO,
-        title="ADR-0004 and ADR-0005 are merged in the docs repository",
         section=f"{_SECTION}, item 1",
         stop="the decisions are not merged: there is nothing reviewed to apply",
         queries=("checkouts.docs",),
@@ -37,12 +35,7 @@ GATES: tuple[Gate, ...] = (
     ),
     Gate(
         id="0.2",
-        short_title="infrastructure checkout: reviewed and clean",
         phase=Phase.ZERO,
-        title=(
-            "the infrastructure checkout has the config-directory fix, is on the reviewed "
-            "branch and is clean"
-        ),
         section=f"{_SECTION}, item 2, STEP 0 gate",
         stop="without d553643 phases B and D fail at config templating; what nobody reviewed is "
         "not applied",
@@ -58,9 +51,7 @@ GATES: tuple[Gate, ...] = (
     ),
     Gate(
         id="0.3",
-        short_title="branch main is protected",
         phase=Phase.ZERO,
-        title="branch main is protected: changes are merged only by reviewed pull requests",
         section=f"{_SECTION}, item 3",
         stop="main is not the reviewed line: what is applied from it was not reviewed",
         attested=True,
@@ -73,12 +64,7 @@ GATES: tuple[Gate, ...] = (
     ),
     Gate(
         id="0.4",
-        short_title="join token: private, not tracked by Git",
         phase=Phase.ZERO,
-        title=(
-            "the join token on the workstation has 32 hex characters and mode 600, and is not "
-            "tracked by Git"
-        ),
         section=f"{_SECTION}, item 4",
         stop="token file missing, readable by others, or in Git: never commit it; "
         "another token locks running servers out",
@@ -92,12 +78,7 @@ GATES: tuple[Gate, ...] = (
     ),
     Gate(
         id="0.5",
-        short_title="Ansible reaches every VM through the bastion",
         phase=Phase.ZERO,
-        title=(
-            "the rendered Ansible inventory is private, includes localhost, and reaches every "
-            "VM through the bastion"
-        ),
         section=f"{_SECTION}, items 5 and 9",
         stop="render it anew (scripts/render-ansible-inventory.sh); the roles' token checks fail "
         "without a local, unprivileged localhost",
@@ -113,10 +94,7 @@ GATES: tuple[Gate, ...] = (
     ),
     Gate(
         id="0.6",
-        short_title="each VM has its Proxmox snapshot",
         phase=Phase.ZERO,
-        title="each VM has the Proxmox snapshot pre-rke2-apply, from before the first "
-        "rke2-server start",
         section=f"{_SECTION}, item 6",
         stop="a VM without its snapshot has no rollback: `qm snapshot <vmid> pre-rke2-apply` "
         "before phase B",
@@ -132,12 +110,7 @@ GATES: tuple[Gate, ...] = (
     ),
     Gate(
         id="0.7",
-        short_title="addresses, networks and TLS names agree",
         phase=Phase.ZERO,
-        title=(
-            "the network settings are consistent: VIP and nodes are in the node LAN, networks "
-            "do not overlap, and TLS names match"
-        ),
         section=f"{_SECTION}, item 7",
         stop="addresses that do not fit together: correct the inventory and what is rendered "
         "from it",
@@ -148,12 +121,7 @@ GATES: tuple[Gate, ...] = (
     ),
     Gate(
         id="0.8",
-        short_title="Secrets are encrypted at rest",
         phase=Phase.ZERO,
-        title=(
-            "Secrets are encrypted at rest, according to every server's status and to "
-            "the data in etcd"
-        ),
         section=f"{_SECTION}, item 8",
         stop="plaintext visible: protection NOT confirmed, the encryption gate stays STOPped",
         queries=("rke2.applied_servers", "encryption.cluster_status"),
@@ -170,12 +138,7 @@ GATES: tuple[Gate, ...] = (
     ),
     Gate(
         id="0.9",
-        short_title="workstation: Ansible and sudo are ready",
         phase=Phase.ZERO,
-        title=(
-            "the workstation is ready: its venv has ansible-core, and it has SSH access to cp01 "
-            "with sudo"
-        ),
         section=f"{_SECTION}, item 9",
         stop="verify on the controller BEFORE phases B and C; record each check with a date",
         queries=("controller.state",),

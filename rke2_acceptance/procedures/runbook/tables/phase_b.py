@@ -15,9 +15,7 @@ _STOP_B = (
 GATES: tuple[Gate, ...] = (
     Gate(
         id="B.1",
-        short_title="API answers through the VIP",
         phase=Phase.B,
-        title="/readyz through the VIP is ok, queried from the bastion's network",
         section=_SECTION,
         stop=_STOP_B,
         queries=("api.readyz_through_vip",),
@@ -32,7 +30,6 @@ GATES: tuple[Gate, ...] = (
     Gate(
         id="B.2",
         phase=Phase.B,
-        title="keepalived is active on the first server",
         section=_SECTION,
         stop=_STOP_B,
         queries=("units.keepalived",),
@@ -48,9 +45,7 @@ GATES: tuple[Gate, ...] = (
     ),
     Gate(
         id="B.3",
-        short_title="VIP on {holder} only",
         phase=Phase.B,
-        title="only the highest-priority server with a ready API holds the VIP",
         section=_SECTION,
         stop=_STOP_B,
         queries=("vip.status", "vip.worker_addresses"),
@@ -64,9 +59,7 @@ GATES: tuple[Gate, ...] = (
     ),
     Gate(
         id="B.4",
-        short_title="the VIP answers every ping",
         phase=Phase.B,
-        title="pings from the bastion to the VIP have no packet loss",
         section=_SECTION,
         stop=_STOP_B,
         queries=("network.ping_vip",),
@@ -77,12 +70,7 @@ GATES: tuple[Gate, ...] = (
     ),
     Gate(
         id="B.5",
-        short_title="etcd: a voter on each applied server",
         phase=Phase.B,
-        title=(
-            "etcd has one started voting member on each server where RKE2 is applied, "
-            "including the first"
-        ),
         section=_SECTION,
         stop=_STOP_B,
         queries=("etcd.membership", "rke2.applied_servers"),
@@ -93,9 +81,7 @@ GATES: tuple[Gate, ...] = (
     ),
     Gate(
         id="B.6",
-        short_title="the first server is registered",
         phase=Phase.B,
-        title="the first server is registered; its Ready state is recorded but not checked",
         section=_SECTION,
         stop=_STOP_B,
         queries=("nodes.via_kubectl",),
@@ -106,9 +92,7 @@ GATES: tuple[Gate, ...] = (
     ),
     Gate(
         id="B.7",
-        short_title="keepalived: as designed, its check works",
         phase=Phase.B,
-        title="keepalived is configured as designed and its check script works",
         section="Phase B, keepalived design facts",
         stop=_STOP_B,
         queries=("rke2.applied_servers", "keepalived.configuration"),
@@ -125,9 +109,7 @@ GATES: tuple[Gate, ...] = (
     ),
     Gate(
         id="B.8",
-        short_title="RKE2 is configured as the inventory says",
         phase=Phase.B,
-        title="RKE2's effective configuration matches the inventory",
         section="0 item 7; Phase B",
         stop=_STOP_B,
         queries=("rke2.applied_servers", "rke2.configuration", "rke2.fixed_settings"),

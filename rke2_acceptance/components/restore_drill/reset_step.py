@@ -59,7 +59,10 @@ def build_reset_command(node: Node, cluster: Cluster, run: str, snapshot_path: s
 class ResetStep:
     """One reset of the first server to the snapshot at an absolute path on that server."""
 
-    def __init__(self, context: DrillContext, node: Node, snapshot_path: str) -> None:
+    def __init__(
+        self, context: DrillContext, node: Node, snapshot_path: str, within: float
+    ) -> None:
+        self._within = within
         self._context = context
         self._node = node
         self._request = build_reset_command(node, context.cluster, context.run, snapshot_path)
@@ -118,7 +121,7 @@ class ResetStep:
 
     def _wait_until_finished(self) -> ResetVerdict:
         """Wait until RKE2's cluster reset has ended on the node."""
-        limit = self._context.cluster.limits.cluster_reset
+        limit = self._within
         verdict = ResetVerdict(ResetState.RUNNING, "it has not been observed yet")
 
         def still_running() -> Findings:

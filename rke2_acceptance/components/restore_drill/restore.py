@@ -189,8 +189,18 @@ class FreezeOnError:
 class RestoreDrill:
     """The runbook's restore procedure, for a cluster that has only servers."""
 
-    def __init__(self, context: DrillContext, snapshot: Snapshot) -> None:
+    def __init__(
+        self,
+        context: DrillContext,
+        snapshot: Snapshot,
+        *,
+        reset_within: float,
+        first_start_within: float,
+        rejoin_within: float,
+    ) -> None:
         self.context = context
+        self._reset_within = reset_within
+        self._timeouts = {"api_port_open": first_start_within, "peer_rejoin": rejoin_within}
         self.snapshot = snapshot
         self.cluster, client = context.cluster, context.client
         self.etcd, self.hosts = Etcd(self.cluster, client), Machines(self.cluster, client)
@@ -216,7 +226,7 @@ class RestoreDrill:
         self._run_preflight()
         self._record_initial_state()
         freeze = FreezeOnError(self.context, self.first_server)
-        reset = ResetStep(self.context, self.first_server, self.snapshot.path)
+        reset = ResetStep(self.context, self.first_server, self.snapshot.path, self._reset_within)
         undo = partial(self._undo_before_reset, freeze)
         with self.context.undo_on_error(undo, "anything fails before the reset"):
             self._stop_servers()
@@ -295,7 +305,7 @@ class RestoreDrill:
     def _describe_expected_impact(self) -> list[str]:
         """Return the lines that tell the operator what the etcd restore will disrupt."""
         until = f"{self.first_server.name} serves the snapshot"
-        limit = self.cluster.limits.cluster_reset
+        limit = self._reset_within
         return [
             f"no API from the first stop until {until}; the reset may take {limit:g} s",
             "nothing is undone once the reset has started: any error means FREEZE",
@@ -469,5 +479,5 @@ class RestoreDrill:
     ) -> None:
         """Wait until the check passes, within the time limit for a first start or for a rejoin."""
         key = "api_port_open" if is_first_start else "peer_rejoin"
-        within = apply_limit(key, getattr(self.cluster.limits, key))
+        within = apply_limit(key, self._timeouts[key])
         self.context.wait_and_report(check, description, within=within)

@@ -158,7 +158,8 @@ def check_journal_since_start(ctx: RestoreContext, node: Node) -> Findings:
     read_journal = partial(ctx.query(Journals).for_node.refresh, node, since)
     if not ctx.request.may_wait:
         return check_journal_clean(read_journal(), ctx.limits, 0)
-    return check_journal_becomes_clean(read_journal, ctx.wait, ctx.limits, 0)
+    within = ctx.limits.journal_quiet
+    return check_journal_becomes_clean(read_journal, ctx.wait, ctx.limits, 0, within=within)
 
 
 def check_new_snapshot(ctx: RestoreContext) -> Findings:

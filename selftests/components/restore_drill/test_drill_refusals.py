@@ -17,7 +17,6 @@ from rke2_acceptance.components.etcd.etcd import NodeEtcdView
 from rke2_acceptance.components.restore_drill import preflight, restore
 from rke2_acceptance.components.restore_drill.preflight import require_restore_preconditions
 from rke2_acceptance.components.restore_drill.reset import evaluate_reset
-from rke2_acceptance.components.restore_drill.restore import RestoreDrill
 from rke2_acceptance.drills.locks import DrillRefusedError, StopRequestedError
 from rke2_acceptance.drills.recovery import UndoFailedError
 from rke2_acceptance.drills.units import TransientUnit, UndoUnits
@@ -39,6 +38,7 @@ from selftests.components.restore_drill.test_restore import marker, services
 from selftests.components.restore_drill.test_snapshot import file
 from selftests.components.texts import CPS
 from selftests.components.world import Reply, wetopi
+from selftests.drills.runbook_drills import build_restore
 
 LOCK = f"lock {BASTION}"
 LATCH = f"latch {BASTION}"
@@ -71,7 +71,7 @@ def list_changes_up_to(last):
 
 
 def run_drill(servers):
-    RestoreDrill(servers.context, servers.snapshot).run()
+    build_restore(servers.context, servers.snapshot).run()
 
 
 def test_a_restore_makes_its_changes_in_the_safe_order(servers):

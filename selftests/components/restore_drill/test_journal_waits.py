@@ -29,7 +29,9 @@ class JournalSequence:
         self.seconds += seconds
 
     def check(self):
-        return check_journal_becomes_clean(self.read_next, self.wait, LIMITS, 0)
+        return check_journal_becomes_clean(
+            self.read_next, self.wait, LIMITS, 0, within=LIMITS.journal_quiet
+        )
 
 
 RECENT = entry(logged("error", "Failed to check local etcd status"), 590)

@@ -19,11 +19,7 @@ _STOP_READY = (
 GATES: tuple[Gate, ...] = (
     Gate(
         id="D.1",
-        short_title="worker registered, its agent runs",
         phase=Phase.D,
-        title=(
-            "the worker is registered with its inventory name and address, and its agent is active"
-        ),
         section=f"{_SECTION}, per-worker join gate",
         stop=_STOP_JOIN,
         queries=("nodes.node_object", "units.rke2", "rke2.config_values"),
@@ -41,9 +37,7 @@ GATES: tuple[Gate, ...] = (
     ),
     Gate(
         id="D.2",
-        short_title="only the workers have the platform label",
         phase=Phase.D,
-        title="exactly the inventory's workers carry the worker label",
         section=f"{_SECTION}, per-worker join gate",
         stop=_STOP_JOIN,
         reads="from the Kubernetes API: the labels of all nodes",
@@ -55,9 +49,7 @@ GATES: tuple[Gate, ...] = (
     ),
     Gate(
         id="D.3",
-        short_title="servers are tainted NoSchedule",
         phase=Phase.D,
-        title="each server has the control-plane taint with NoSchedule",
         section=f"{_SECTION}, play 2",
         stop="a server without the taint accepts ordinary workloads; do not join the workers yet",
         reads="from the Kubernetes API: the taints of all nodes",
@@ -68,9 +60,7 @@ GATES: tuple[Gate, ...] = (
     ),
     Gate(
         id="D.4",
-        short_title="only root can read kubelet.kubeconfig",
         phase=Phase.D,
-        title="the worker's kubelet.kubeconfig is owned by root and has mode 0600",
         section=f"{_SECTION}, data-dir gate",
         stop=_STOP_JOIN,
         reads="on {node}, as root: the type, owner, mode and size of kubelet.kubeconfig",
@@ -83,7 +73,6 @@ GATES: tuple[Gate, ...] = (
     Gate(
         id="D.5",
         phase=Phase.D,
-        title="the worker has become Ready and stays Ready",
         section=f"{_SECTION}, Ready state after join",
         stop=_STOP_READY,
         queries=("node_heartbeat.for_node",),
@@ -101,7 +90,6 @@ GATES: tuple[Gate, ...] = (
     Gate(
         id="D.6",
         phase=Phase.D,
-        title="no taint is left on the worker",
         section=f"{_SECTION}, play 3",
         stop=_STOP_READY,
         reads="from the Kubernetes API: the taints of {node}, until it has none",

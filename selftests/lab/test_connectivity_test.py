@@ -27,7 +27,9 @@ async def run_connectivity_test(lab, limit=30.0):
     The lab logs a command when it ends, so a line that arrives before that was streamed.
     """
     limits = replace(CLUSTER.limits, connectivity_test=limit, connectivity_end=1.0)
-    line = build_connectivity_command(replace(CLUSTER, limits=limits)).command
+    line = build_connectivity_command(
+        replace(CLUSTER, limits=limits), "connectivity test --verbose", limits.connectivity_test
+    ).command
     reader = ConnectivityParser()
     command_log = lab.lab.run_directory / "commands.jsonl"
     was_streamed = False

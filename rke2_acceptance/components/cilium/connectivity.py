@@ -286,7 +286,7 @@ class ConnectivityParser:
             self.progress = shorten(text[1:].lstrip("\ufe0f "), _MAX_LINE_LENGTH)
 
 
-def build_connectivity_command(cluster: Cluster) -> HostCommand:
+def build_connectivity_command(cluster: Cluster, arguments: str, within: float) -> HostCommand:
     """Build the command that runs the connectivity test on the bastion under `timeout`."""
     limits = cluster.limits
     flags = [
@@ -300,19 +300,21 @@ def build_connectivity_command(cluster: Cluster) -> HostCommand:
     command = (
         f"KUBECONFIG={commands.get_kubeconfig_path(cluster)} timeout -k "
         f"{limits.connectivity_end:g} "
-        f"{limits.connectivity_test:g} {commands.get_tool_path(cluster, 'cilium')} "
-        f"connectivity test --verbose" + "".join(flags)
+        f"{within:g} {commands.get_tool_path(cluster, 'cilium')} "
+        f"{arguments}{''.join(flags)}"
     )
-    timeout = limits.connectivity_test + 2 * limits.connectivity_end
+    timeout = within + 2 * limits.connectivity_end
     return HostCommand(cluster.admin_host, command, timeout)
 
 
-def run_connectivity_test(sandbox: Sandbox, follow: StreamCommand) -> ConnectivityReport:
-    """Run the connectivity test and return its report.
+def run_connectivity_test(
+    sandbox: Sandbox, follow: StreamCommand, *, arguments: str, within: float
+) -> ConnectivityReport:
+    """Run `cilium` with the arguments of the connectivity test, and return its report.
 
     The sandbox removes the namespaces that the test creates, whatever the outcome.
     """
-    request = build_connectivity_command(sandbox.cluster)
+    request = build_connectivity_command(sandbox.cluster, arguments, within)
     parser = ConnectivityParser()
     step = f"run {TEST_COMMAND}"
     if sandbox.cluster.cis_profile:
@@ -326,7 +328,7 @@ def run_connectivity_test(sandbox: Sandbox, follow: StreamCommand) -> Connectivi
         request,
         parser.feed_line,
         description=TEST_COMMAND,
-        within=sandbox.cluster.limits.connectivity_test,
+        within=within,
     )
     if isinstance(result, NoResponse):
         sandbox.log(step, state="unknown", host=request.host, why=result.reason)

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import math
 import re
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from enum import StrEnum
 from typing import TYPE_CHECKING, Any, Final
 
@@ -17,7 +17,6 @@ from rke2_acceptance.cluster.queries.finding_catalog import get_repair
 from rke2_acceptance.cluster.queries.findings import Diagnose, Finding, Findings, Hint, reword
 from rke2_acceptance.cluster.queries.identities import identify
 from rke2_acceptance.cluster.queries.kube.pod_exec import ExecOutput, ExecTarget, read_exec_output
-from rke2_acceptance.cluster.queries.ownership import format_run_scoped_name
 from rke2_acceptance.cluster.queries.polling import remember_last_poll
 from rke2_acceptance.cluster.queries.query import Observer, Query, query
 from rke2_acceptance.cluster.queries.results import excerpt
@@ -25,7 +24,6 @@ from rke2_acceptance.common.findings.causes import Cause
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.components.cilium.agents import SHOW_CILIUM_CONFIG
 from rke2_acceptance.components.cilium.hubble import Hubble
-from rke2_acceptance.drills.sandbox import manifests
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -40,9 +38,9 @@ _TIMED_OUT = re.compile(
 _EXIT_CODE_LINE = re.compile(r"command terminated with exit code \d{1,3}")
 _HTTP_ERROR = re.compile(r"wget: server returned error: HTTP/1\.[01] \d{3}.*")
 
-_HTTP_PORT: Final = 80
+HTTP_PORT: Final = 80
 """The port on which nginx listens."""
-_NGINX_PATHS: Final = ("/var/cache/nginx", "/run")
+NGINX_PATHS: Final = ("/var/cache/nginx", "/run")
 """The directories in which nginx keeps its temporary files and its process ID."""
 _POLICY_DROP_REASONS: Final = frozenset({"", "POLICY_DENIED", "POLICY_DENY"})
 
@@ -99,35 +97,23 @@ def _classify_attempt(rc: int, last_line: str) -> Reachability:
 
 
 class NetworkPolicyScenario:
-    """A web server, a probe pod, and a default-deny policy that isolates them."""
+    """A pod that probes a web server. Each expected result must occur `within` these seconds."""
 
-    def __init__(self, sandbox: Sandbox) -> None:
-        self._sandbox = sandbox
-        self._web: ExecTarget
-        self._probe: ExecTarget
+    def __init__(
+        self, sandbox: Sandbox, web: ExecTarget, probe: ExecTarget, *, within: float
+    ) -> None:
+        self._sandbox, self._web, self._probe, self._within = sandbox, web, probe, within
 
-    def set_up(self) -> None:
-        """Create the server, its Service and the probe, and require that the probe succeeds."""
-        sandbox = self._sandbox
-        web = replace(
-            sandbox.build_server_pod_spec("web", "netpol_web"), writable_paths=_NGINX_PATHS
-        )
-        probe = sandbox.build_idle_pod_spec("probe", "netpol_probe")
-        self._web, self._probe = sandbox.start(web, probe)
-        sandbox.create(manifests.build_service(sandbox.namespace, web, _HTTP_PORT, sandbox.run))
-        sandbox.wait_until_ready(
-            self._web, self._probe, within=sandbox.cluster.limits.dns_pod_ready
-        )
+    def require_reachable(self) -> None:
+        """Require that the probe succeeds while there is no policy."""
         baseline = self._probe_until(
             lambda attempt: attempt.reachability == Reachability.REACHED, "gets through"
         )
-        require_reachable_without_policy(baseline, web.name)
+        require_reachable_without_policy(baseline, self._web.pod)
 
-    def apply_policy_and_check(self) -> Findings:
-        """Create the default-deny policy, and return a finding unless the probe now times out."""
+    def check_dropped(self) -> Findings:
+        """Return a finding unless the probe times out, now that the policy exists."""
         sandbox = self._sandbox
-        policy = format_run_scoped_name("default-deny", sandbox.run)
-        sandbox.create(manifests.build_default_deny_policy(sandbox.namespace, policy, sandbox.run))
 
         def check(attempt: WgetAttempt) -> Findings:
             return check_probe_times_out(attempt, self._web.pod, sandbox.cluster.network.cni)
@@ -139,7 +125,7 @@ class NetworkPolicyScenario:
 
     def require_server_still_ready(self) -> None:
         """Raise `InconclusiveError` unless the server is Ready, so that it caused no timeout."""
-        self._sandbox.wait_until_ready(self._web, within=self._sandbox.cluster.limits.trial_settles)
+        self._sandbox.wait_until_ready(self._web, within=self._within)
 
     def wait_for_dropped_flows(self) -> list[dict[str, Any]]:
         """Wait until Hubble shows flows that the policy dropped, and return them for the log."""
@@ -148,7 +134,7 @@ class NetworkPolicyScenario:
         flows = sandbox.poll_last_result(
             lambda: hubble.namespace_flows.refresh(sandbox.namespace, limits.hubble_since),
             lambda flows: bool(find_policy_drops(flows, self._web)),
-            within=limits.trial_settles,
+            within=self._within,
             description=f"Hubble shows a DROPPED flow to {self._web}",
         )
         require_policy_drop(flows, self._web)
@@ -169,7 +155,7 @@ class NetworkPolicyScenario:
         return sandbox.poll_last_result(
             remember_last_poll(lambda: probe.attempt.refresh(self._probe, self._web.pod), check),
             condition,
-            within=sandbox.cluster.limits.trial_settles,
+            within=self._within,
             description=f"the probe {description}",
         )
 

@@ -12,7 +12,7 @@ from selftests.components.installed import agent, build_cilium_world, build_port
 from selftests.components.joined import WORKERS
 from selftests.components.texts import CPS
 from selftests.components.world import Reply
-from tests.d2 import test_cilium
+from tests.d2 import test_3_cilium
 
 BAD = {"lastProbed": "2026-11-30T11:58:23Z", "status": "Connection timed out"}
 GOOD = {"lastProbed": "2026-11-30T11:58:23Z", "latency": 203847}
@@ -175,7 +175,7 @@ def test_an_agents_next_probe_is_waited_for(world, probes):
 class TestFirstProbe:
     @pytest.fixture(autouse=True)
     def _join_node(self, world, monkeypatch):
-        test = test_cilium.test_cilium_status_is_good_on_every_node
+        test = test_3_cilium.test_cilium_status_is_good_on_every_node
         gates = gate_runner.load_gate_functions() | {"D2.status": test}
         monkeypatch.setattr(gate_runner, "load_gate_functions", lambda: gates)
         limits = replace(world.cluster.limits, nodes_ready_poll=100)

@@ -10,7 +10,7 @@ from selftests.components import gate_runner
 from selftests.components.installed import NODES, build_cilium_world
 from selftests.operations.health.harness import fault, merge
 from selftests.operations.rolls.harness import serve_roll
-from tests.d2 import test_cilium
+from tests.d2 import test_3_cilium
 
 pytestmark = pytest.mark.thorough
 
@@ -18,7 +18,7 @@ WORKER = "rke-platform02"
 
 
 def test_only_the_blocked_worker_is_named_with_the_port_in_use(tmp_path, monkeypatch):
-    gates = {"D2.status": test_cilium.test_cilium_status_is_good_on_every_node}
+    gates = {"D2.status": test_3_cilium.test_cilium_status_is_good_on_every_node}
     monkeypatch.setattr(gate_runner, "load_gate_functions", lambda: gates)
     with serve_roll(tmp_path, cilium_status=0.0) as lab:
         lab.client.forget = lab.client.clear_cache

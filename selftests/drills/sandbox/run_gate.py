@@ -5,14 +5,14 @@ from typing import Any
 
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.components.pods.dns import Dns
-from tests.d2 import test_pods
+from tests.d2 import test_2_pods
 
 
 def run_gate(api, gate):
     """Run a gate against the fake API, clean up, and return its verdict, message and facts."""
     (body,) = (
         function
-        for name, function in vars(test_pods).items()
+        for name, function in vars(test_2_pods).items()
         if name.startswith("test_") and any(mark.args == (gate,) for mark in function.pytestmark)
     )
     sandbox, facts = api.trial(gate), dict[str, Any]()

@@ -1,15 +1,11 @@
 """Phase D2, full validation: Cilium and Hubble (runbook, "D2 full Cilium acceptance")."""
 
-# `make docs` generates the comment above each test from
-# rke2_acceptance/procedures/runbook/tables/phase_d2.py. Phase D2 also waits for phase D.
-
 from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
 from rke2_acceptance.api import gate, require_no_findings
 from rke2_acceptance.cluster.queries.findings import Level, get_level
-from rke2_acceptance.cluster.queries.polling import cilium_start_policy
 from rke2_acceptance.common.messages.text import format_count
 from rke2_acceptance.components.cilium import connectivity
 from rke2_acceptance.components.cilium import hubble as hubble_checks
@@ -25,15 +21,10 @@ from rke2_acceptance.components.cilium.status import (
     check_cilium_status,
     summarize_cilium_status,
 )
+from rke2_acceptance.components.pods.rollouts import check_rollout_completes_in_time
 
-from ..helpers import (
-    Record,
-    assert_after_cilium_starts,
-    assert_cilium_rolled_out_after_start,
-    check_softly,
-    join_words,
-    retry,
-)
+from ..helpers import Record, join_words
+from ..retries import check_softly, retry, wait_policy
 from ..sentences import describe_cilium_status
 
 if TYPE_CHECKING:
@@ -42,16 +33,24 @@ if TYPE_CHECKING:
     from rke2_acceptance.cluster.queries.requests import StreamCommand
     from rke2_acceptance.components.cilium.hubble import Hubble
     from rke2_acceptance.components.cilium.status import CiliumStatus
+    from rke2_acceptance.components.pods.rollouts import Rollouts
     from rke2_acceptance.session.run import Run
 
 
-# Claim: `cilium status` reports no errors or warnings, and an agent on every node.
-# Mode: read-only. A failure can be accepted.
-@gate("D2.status")
+def _assert_cilium_rolled_out(rollouts: Rollouts, wait: Wait, run: Run) -> None:
+    poll, policy = rollouts.cilium.polling(), wait_policy(run, within="cilium_status")
+    require_no_findings(check_rollout_completes_in_time(poll, run.cluster, wait, policy))
+
+
+@gate(
+    "D2.status",
+    claim="`cilium status` reports no errors or warnings, and an agent on every node",
+    label="cilium status: no error, no warning",
+)
 @retry(
-    assert_after_cilium_starts,
+    within="cilium_status",
     until="`cilium status` is healthy",
-    then=assert_cilium_rolled_out_after_start,
+    then=_assert_cilium_rolled_out,
 )
 def test_cilium_status_is_good_on_every_node(
     *,
@@ -60,6 +59,7 @@ def test_cilium_status_is_good_on_every_node(
     nodes: Nodes,
     cluster: Cluster,
     wait: Wait,
+    run: Run,
     record: Record,
 ) -> None:
     """Runbook D2: `cilium status --wait` → all agents ready, Hubble Ok/Enabled.
@@ -73,7 +73,7 @@ def test_cilium_status_is_good_on_every_node(
     check_softly(check_cilium_status, status, registered, cluster)
     check_softly(check_agent_on_every_node, status, cluster)
     # E.5 tested the tunnel before the workers joined.
-    policy = cilium_start_policy(cluster.limits)
+    policy = wait_policy(run, within="cilium_status")
     tunnel = wait_for_tunnel_probes(cilium_lan.tunnel.polling(), wait, policy)
     record("tunnel tested from", list_tunnel_sources(tunnel))
     findings = check_tunnel_in_use(tunnel, cluster)
@@ -81,9 +81,13 @@ def test_cilium_status_is_good_on_every_node(
     require_no_findings(findings)
 
 
-# Claim: the connectivity test passes: to pods on other nodes, to services, and to external hosts.
-# Mode: creates temporary objects. A failure can be accepted.
-@gate("D2.connectivity")
+@gate(
+    "D2.connectivity",
+    claim=(
+        "the connectivity test passes: to pods on other nodes, to services, and to external hosts"
+    ),
+    label="Cilium's connectivity test passes",
+)
 def test_pods_reach_pods_services_and_the_world(
     sandbox: Sandbox, follow: StreamCommand, record: Record, run: Run
 ) -> None:
@@ -91,7 +95,12 @@ def test_pods_reach_pods_services_and_the_world(
 
     STOP: cilium connectivity test failures.
     """
-    report = run_connectivity_test(sandbox, follow)
+    report = run_connectivity_test(
+        sandbox,
+        follow,
+        arguments="connectivity test --verbose",
+        within=run.cluster.limits.connectivity_test,
+    )
     summary = connectivity.summarize_connectivity_test(report)
     record("connectivity test", summary)
     remarks = connectivity.describe_earlier_events(report)
@@ -126,11 +135,13 @@ def _assert_flow_count_grows(hubble: Hubble, cluster: Cluster, wait: Wait, recor
     )
 
 
-# Claim: hubble-relay is connected to every node, and its flow count is increasing.
-# Mode: read-only. A failure can be accepted.
-@gate("D2.hubble")
+@gate(
+    "D2.hubble",
+    claim="hubble-relay is connected to every node, and its flow count is increasing",
+    label="hubble-relay sees flows of every node",
+)
 @retry(
-    assert_after_cilium_starts,
+    within="cilium_status",
     until="hubble-relay is connected to every node",
     then=_assert_flow_count_grows,
 )
@@ -147,10 +158,8 @@ def test_hubble_relay_hears_every_node(
     check_softly(hubble_checks.check_relay_node_count, status, nodes.via_api(), cluster)
 
 
-# Claim: Hubble shows real flows with identities and verdicts.
-# Mode: read-only. A failure can be accepted.
-@gate("D2.flows")
-@retry(assert_after_cilium_starts, until="Hubble shows flows")
+@gate("D2.flows", claim="Hubble shows real flows with identities and verdicts")
+@retry(within="cilium_status", until="Hubble shows flows")
 def test_hubble_shows_real_flows(hubble: Hubble, nodes: Nodes, record: Record) -> None:
     """Runbook D2: `hubble observe --since 5m` → real flows with identities and VERDICTs.
 

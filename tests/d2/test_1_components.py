@@ -1,7 +1,7 @@
-"""Phase D2, full validation: nodes, components, CiliumNodes (runbook, "Phase D2")."""
+"""Phase D2, full validation: nodes, components, CiliumNodes (runbook, "Phase D2").
 
-# `make docs` generates the comment above each test from
-# rke2_acceptance/procedures/runbook/tables/phase_d2.py. Phase D2 also waits for phase D.
+The phase waits for phase D. Its gates run from top to bottom, in the order of the files' numbers.
+"""
 
 from __future__ import annotations
 
@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING
 
 from rke2_acceptance.api import (
     Diagnose,
+    assert_eventually,
     assert_one_ready_pod_per_node,
     assert_pods_on_inventory_nodes,
     assert_pods_ready,
@@ -28,6 +29,7 @@ from rke2_acceptance.components.nodes.units import (
     check_all_units_running,
 )
 from rke2_acceptance.components.nodes.unlisted import check_no_unexpected_nodes
+from rke2_acceptance.components.pods.rollouts import check_rollout_completes_in_time
 from rke2_acceptance.components.pods.system_components import (
     CILIUM_AGENT,
     CILIUM_OPERATOR,
@@ -39,21 +41,15 @@ from rke2_acceptance.components.pods.system_components import (
 
 from ..helpers import (
     Record,
-    assert_after_restart,
-    assert_cilium_rolled_out,
-    assert_once_node_is_ready,
     assert_only_workers_are_labelled,
     assert_rke2_stays_up,
-    check_softly,
     client,
     describe_ready_pods,
     exclude_replaced_pods,
     join_words,
     record_pod_nodes,
-    retry,
-    soft_checks,
-    watch_for_crashes,
 )
+from ..retries import check_softly, retry, soft_checks, wait_policy, watch_for_crashes
 
 if TYPE_CHECKING:
     from kubernetes.client import ApiClient
@@ -63,11 +59,15 @@ if TYPE_CHECKING:
     from rke2_acceptance.cluster.queries.kube.nodes import Nodes
     from rke2_acceptance.components.cilium.endpoints import CiliumNodes
     from rke2_acceptance.components.nodes.readiness import NodeHeartbeat
+    from rke2_acceptance.components.pods.rollouts import Rollouts
+    from rke2_acceptance.session.run import Run
 
 
-# Claim: exactly the inventory's nodes are registered, and all are Ready and stay Ready.
-# Mode: read-only. A failure can be accepted.
-@gate("D2.nodes")
+@gate(
+    "D2.nodes",
+    claim="exactly the inventory's nodes are registered, and all are Ready and stay Ready",
+    label="all nodes are registered and stay Ready",
+)
 def test_all_nodes_are_ready_and_stay_so(
     *,
     node_heartbeat: NodeHeartbeat,
@@ -75,6 +75,7 @@ def test_all_nodes_are_ready_and_stay_so(
     cluster: Cluster,
     wait: Wait,
     nodes: Nodes,
+    run: Run,
     record: Record,
 ) -> None:
     """Runbook D2: `get nodes` → 6 nodes, ALL Ready (60 x 10 s).
@@ -95,7 +96,7 @@ def test_all_nodes_are_ready_and_stay_so(
         check_softly(check_stable, heartbeats.heartbeats)
         check_softly(check_all_units_running, states)
 
-    assert_once_node_is_ready(check, wait, cluster, "all nodes are Ready")
+    assert_eventually(check, wait, wait_policy(run, within="nodes_ready"), "all nodes are Ready")
     record_warnings(record, list_cordon_warnings(nodes.via_api(), cluster.workers))
     require_no_findings(check_nodes_match_inventory(nodes.via_api(), cluster.nodes, cluster))
     assert_rke2_stays_up(units, wait, cluster)
@@ -107,7 +108,6 @@ def test_all_nodes_are_ready_and_stay_so(
     )
 
 
-# Mode: read-only. A failure can be accepted.
 @gate("D2.labels", claim="only the workers have the worker label, with its exact value")
 def test_exactly_three_workers_carry_the_exact_label(
     kube: ApiClient, cluster: Cluster, record: Record
@@ -119,10 +119,9 @@ def test_exactly_three_workers_carry_the_exact_label(
     assert_only_workers_are_labelled(kube, cluster, record)
 
 
-# Mode: read-only. A failure can be accepted.
 @gate("D2.coredns", claim="CoreDNS is Running and Ready")
 @retry(
-    assert_after_restart,
+    within="reboot_residue",
     until="CoreDNS runs",
     hint=Diagnose("kubectl -n kube-system describe deployment rke2-coredns-rke2-coredns"),
     may_be_effect=True,
@@ -144,10 +143,9 @@ def test_coredns_runs(kube: ApiClient, record: Record) -> None:
     record("observed", describe_ready_pods(pods, "CoreDNS"))
 
 
-# Mode: read-only. A failure can be accepted.
 @gate("D2.autoscaler", claim="the CoreDNS autoscaler is Running and Ready")
 @retry(
-    assert_after_restart,
+    within="reboot_residue",
     until="CoreDNS autoscaler runs",
     hint=Diagnose(
         "kubectl -n kube-system describe deployment rke2-coredns-rke2-coredns-autoscaler"
@@ -171,10 +169,9 @@ def test_the_coredns_autoscaler_runs(kube: ApiClient, record: Record) -> None:
     record("observed", describe_ready_pods(pods, "CoreDNS autoscaler"))
 
 
-# Mode: read-only. A failure can be accepted.
 @gate("D2.metrics", claim="metrics-server is Running and Ready")
 @retry(
-    assert_after_restart,
+    within="reboot_residue",
     until="metrics-server runs",
     hint=Diagnose("kubectl -n kube-system describe deployment rke2-metrics-server"),
     may_be_effect=True,
@@ -196,10 +193,9 @@ def test_metrics_server_runs(kube: ApiClient, record: Record) -> None:
     record("observed", describe_ready_pods(pods, "metrics-server"))
 
 
-# Mode: read-only. A failure can be accepted.
 @gate("D2.operator", claim="at least two Cilium operators are Running and Ready")
 @retry(
-    assert_after_restart,
+    within="reboot_residue",
     until="Cilium operator runs",
     hint=Diagnose("kubectl -n kube-system describe deployment cilium-operator"),
     may_be_effect=True,
@@ -228,10 +224,9 @@ def test_two_cilium_operators_run(kube: ApiClient, cluster: Cluster, record: Rec
     record("observed", describe_ready_pods(pods, "Cilium operator"))
 
 
-# Mode: read-only. A failure can be accepted.
 @gate("D2.relay", claim="Hubble relay is Running and Ready")
 @retry(
-    assert_after_restart,
+    within="reboot_residue",
     until="Hubble relay runs",
     hint=Diagnose("kubectl -n kube-system describe deployment hubble-relay"),
     may_be_effect=True,
@@ -253,12 +248,16 @@ def test_hubble_relay_runs(kube: ApiClient, record: Record) -> None:
     record("observed", describe_ready_pods(pods, "Hubble relay"))
 
 
-# Mode: read-only. A failure can be accepted.
+def _assert_cilium_rolled_out(rollouts: Rollouts, wait: Wait, run: Run) -> None:
+    poll, policy = rollouts.cilium.polling(), wait_policy(run, within="reboot_residue")
+    require_no_findings(check_rollout_completes_in_time(poll, run.cluster, wait, policy))
+
+
 @gate("D2.agents", claim="exactly one Cilium agent is Running and Ready on each node")
 @retry(
-    assert_after_restart,
+    within="reboot_residue",
     until="Cilium agent runs on each node",
-    then=assert_cilium_rolled_out,
+    then=_assert_cilium_rolled_out,
     hint=Diagnose("kubectl -n kube-system describe daemonset cilium"),
     may_be_effect=True,
     subjects=CILIUM_AGENT.subjects,
@@ -282,10 +281,9 @@ def test_one_cilium_agent_runs_on_each_node(
     record("observed", describe_ready_pods(pods, "Cilium agent"))
 
 
-# Mode: read-only. A failure can be accepted.
 @gate("D2.kube-proxy", claim="exactly one kube-proxy is Running and Ready on each node")
 @retry(
-    assert_after_restart,
+    within="reboot_residue",
     until="kube-proxy runs on each node",
     hint=Diagnose(
         "on the node: sudo cat /var/lib/rancher/rke2/agent/pod-manifests/kube-proxy.yaml"
@@ -310,10 +308,12 @@ def test_one_kube_proxy_runs_on_each_node(
     record("observed", describe_ready_pods(pods, "kube-proxy"))
 
 
-# Claim: each node has one CiliumNode with a separate pod CIDR inside the pod network.
-# Mode: read-only. A failure can be accepted.
-@gate("D2.ciliumnodes")
-@retry(assert_after_restart, until="each node has its CiliumNode")
+@gate(
+    "D2.ciliumnodes",
+    claim="each node has one CiliumNode with a separate pod CIDR inside the pod network",
+    label="each node has a separate pod CIDR",
+)
+@retry(within="reboot_residue", until="each node has its CiliumNode")
 def test_each_node_has_one_ciliumnode_with_addresses_of_its_own(
     ciliumnodes: CiliumNodes, cluster: Cluster, record: Record
 ) -> None:

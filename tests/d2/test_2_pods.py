@@ -1,22 +1,26 @@
 """Phase D2, full validation: the gates that run temporary pods (runbook, D2)."""
 
-# `make docs` generates the comment above each test from
-# rke2_acceptance/procedures/runbook/tables/phase_d2.py. Phase D2 also waits for phase D.
-
 from __future__ import annotations
 
+from dataclasses import replace
 from typing import TYPE_CHECKING
 
 from rke2_acceptance.api import gate, require_no_findings
 from rke2_acceptance.cluster.inventory.parts import Part
+from rke2_acceptance.cluster.queries.ownership import format_run_scoped_name
 from rke2_acceptance.cluster.queries.results import value_or_unknown
-from rke2_acceptance.components.cilium.network_policy import NetworkPolicyScenario
+from rke2_acceptance.components.cilium.network_policy import (
+    HTTP_PORT,
+    NGINX_PATHS,
+    NetworkPolicyScenario,
+)
 from rke2_acceptance.components.pods.dns import (
     KUBERNETES_SERVICE_SHORT,
     check_resolves_to_service_cidr,
     get_kubernetes_service_name,
     summarize_dns_lookup,
 )
+from rke2_acceptance.drills.sandbox import manifests
 from rke2_acceptance.drills.sandbox.sandbox import (
     check_pods_on_platform_workers,
     describe_pod_placements,
@@ -29,9 +33,11 @@ if TYPE_CHECKING:
     from rke2_acceptance.components.pods.dns import Dns
 
 
-# Claim: the kubernetes service's FQDN resolves from a pod to an address in the service CIDR.
-# Mode: creates temporary objects. A failure can be accepted.
-@gate("D2.dns")
+@gate(
+    "D2.dns",
+    claim="the kubernetes service's FQDN resolves from a pod to an address in the service CIDR",
+    label="cluster DNS answers a pod",
+)
 def test_the_kubernetes_service_resolves_from_a_pod(
     sandbox: Sandbox, dns: Dns, cluster: Cluster, record: Record
 ) -> None:
@@ -48,9 +54,11 @@ def test_the_kubernetes_service_resolves_from_a_pod(
     record("observed", f"In a dnsutils pod, {lookup.name} resolved to {addresses}.")
 
 
-# Claim: the kubernetes service's FQDN resolves from busybox to an address in the service CIDR.
-# Mode: creates temporary objects. A failure can be accepted.
-@gate("D2.dns-utils")
+@gate(
+    "D2.dns-utils",
+    claim="the kubernetes service's FQDN resolves from busybox to an address in the service CIDR",
+    label="cluster DNS answers busybox",
+)
 def test_the_kubernetes_service_resolves_from_busybox(
     sandbox: Sandbox, dns: Dns, cluster: Cluster, record: Record
 ) -> None:
@@ -69,9 +77,11 @@ def test_the_kubernetes_service_resolves_from_busybox(
     record("observed", f"In a busybox pod, {lookup.name} resolved to {addresses}.")
 
 
-# Claim: pods with and without the platform node selector are scheduled on platform workers.
-# Mode: creates temporary objects. A failure can be accepted.
-@gate("D2.sched")
+@gate(
+    "D2.sched",
+    claim="pods with and without the platform node selector are scheduled on platform workers",
+    label="pods land on platform workers",
+)
 def test_pods_land_on_platform_workers(sandbox: Sandbox, cluster: Cluster, record: Record) -> None:
     """Runbook D2: a pod with nodeSelector `wetopi.io/role=platform` lands on a platform worker.
 
@@ -89,17 +99,27 @@ def test_pods_land_on_platform_workers(sandbox: Sandbox, cluster: Cluster, recor
     record("observed", f"The two test pods were scheduled on {join_words(nodes)}.")
 
 
-# Claim: a default-deny NetworkPolicy blocks a request that succeeded without the policy.
-# Mode: creates temporary objects. A failure can be accepted.
-@gate("D2.netpol")
+@gate(
+    "D2.netpol",
+    claim="a default-deny NetworkPolicy blocks a request that succeeded without the policy",
+    label="a default-deny NetworkPolicy drops traffic",
+)
 def test_a_default_deny_policy_drops_the_probe(sandbox: Sandbox, record: Record) -> None:
     """Runbook D2: under default-deny `wget -qO- --timeout=5 http://web` MUST fail (dropped).
 
     STOP: NetworkPolicy probe NOT dropped.
     """
-    isolation = NetworkPolicyScenario(sandbox)
-    isolation.set_up()
-    require_no_findings(isolation.apply_policy_and_check())
+    limits = sandbox.cluster.limits
+    server = replace(sandbox.build_server_pod_spec("web", "netpol_web"), writable_paths=NGINX_PATHS)
+    web, probe = sandbox.start(server, sandbox.build_idle_pod_spec("probe", "netpol_probe"))
+    sandbox.create(manifests.build_service(sandbox.namespace, server, HTTP_PORT, sandbox.run))
+    sandbox.wait_until_ready(web, probe, within=limits.dns_pod_ready)
+    isolation = NetworkPolicyScenario(sandbox, web, probe, within=limits.trial_settles)
+    isolation.require_reachable()
+
+    policy = format_run_scoped_name("default-deny", sandbox.run)
+    sandbox.create(manifests.build_default_deny_policy(sandbox.namespace, policy, sandbox.run))
+    require_no_findings(isolation.check_dropped())
     if sandbox.cluster.has(Part.HUBBLE) and sandbox.cluster.has(Part.CILIUM_CLI):
         record("dropped", isolation.wait_for_dropped_flows())
         proof = "Hubble showed the dropped flow."

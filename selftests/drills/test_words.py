@@ -10,9 +10,6 @@ from rke2_acceptance.cluster.queries.findings import Finding, format_findings
 from rke2_acceptance.cluster.queries.requests import CommandResult
 from rke2_acceptance.common.findings.verdicts import CheckFailedError, InconclusiveError
 from rke2_acceptance.components.control_plane.outage import build_server_start_step
-from rke2_acceptance.components.vip.failover import VipFailover
-from rke2_acceptance.components.workers.drain_drill import WorkerDrain
-from rke2_acceptance.components.workers.reboot_drill import WorkerReboot
 from rke2_acceptance.drills.dry_run import DryRunContext, DryRunMonitor
 from rke2_acceptance.drills.locks import DrillLocks, describe_lock_owner
 from rke2_acceptance.drills.notes import format_notes
@@ -24,6 +21,7 @@ from rke2_acceptance.drills.step import StepOutcome
 from rke2_acceptance.session.changes.drills import DrillManager
 from rke2_acceptance.session.changes.health import DRILL_HEALTH_CHECKS
 from selftests.components.world import AT, wetopi
+from selftests.drills.runbook_drills import build_drain, build_failover, build_reboot
 
 
 def timeline(drill, *more):
@@ -45,7 +43,7 @@ def timeline(drill, *more):
 
 def test_a_failover_in_six_lines():
     undoes, undoing = "stop safely and undo", "stop after the undo, which cannot be interrupted"
-    assert list(timeline(VipFailover).items()) == [
+    assert list(timeline(build_failover).items()) == [
         ("ok 3 servers healthy, VIP on <vip-owner>", undoes),
         ("ok undo timer: <vip-owner> starts keepalived by itself at TIME", undoes),
         ("STOP keepalived on <vip-owner>", undoes),
@@ -56,8 +54,8 @@ def test_a_failover_in_six_lines():
 
 
 def test_drills_without_custom_messages_get_default_ones():
-    assert "RUN uncordon rke-platform01 from rke-cp01" in timeline(WorkerDrain, print)
-    assert timeline(WorkerReboot, print)["REBOOT rke-platform02"].startswith("no undo")
+    assert "RUN uncordon rke-platform01 from rke-cp01" in timeline(build_drain, print)
+    assert timeline(build_reboot, print)["REBOOT rke-platform02"].startswith("no undo")
 
 
 def test_a_failed_undo_reports_each_finding_once():
@@ -73,8 +71,8 @@ def test_a_failed_undo_reports_each_finding_once():
 
 
 def test_completed_waits_stay_on_the_screen():
-    assert "ok every evicted pod is gone from rke-platform01" in timeline(WorkerDrain, print)
-    assert "ok rke-platform02 is Ready again and stays so" in timeline(WorkerReboot, print)
+    assert "ok every evicted pod is gone from rke-platform01" in timeline(build_drain, print)
+    assert "ok rke-platform02 is Ready again and stays so" in timeline(build_reboot, print)
 
 
 def test_notes_have_one_line_per_observation_and_no_duplicate_hints():

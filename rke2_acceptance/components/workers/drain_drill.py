@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from contextlib import suppress
+from dataclasses import replace
 from functools import partial
 from math import ceil
 from typing import TYPE_CHECKING, Any, ClassVar
@@ -68,13 +69,17 @@ _MAX_LOGGED_LINES = 400
 _IN_PROGRESS_STATES = frozenset({UnitProgress.WAITING, UnitProgress.RUNNING})
 
 
-def build_uncordon_step(node: Node, cluster: Cluster) -> Step:
+def format_plain_uncordon(node: Node) -> str:
+    """Return the command with which a later run undoes a drain, without running the gate's test."""
+    return f"{UNIT_KUBECTL} uncordon {node.name}"
+
+
+def build_uncordon_step(node: Node, cluster: Cluster, command: str) -> Step:
     """Return the step that uncordons the node. It is safe to repeat."""
-    argv = f"{UNIT_KUBECTL} uncordon {node.name}"
-    return Step(f"uncordon {node.name}", cluster.api_servers[0], argv, cluster.limits.kubectl)
+    return Step(f"uncordon {node.name}", cluster.api_servers[0], command, cluster.limits.kubectl)
 
 
-def build_uncordon_undo(node: Node, cluster: Cluster, run: str, gate: str) -> Undo:
+def build_uncordon_undo(node: Node, cluster: Cluster, run: str, gate: str, command: str) -> Undo:
     """Return the undo timer, on the first API server, that uncordons the node and retries.
 
     It also runs `reset-failed`, because a drain that it had to stop would remain as a failed unit.
@@ -82,7 +87,7 @@ def build_uncordon_undo(node: Node, cluster: Cluster, run: str, gate: str) -> Un
     limits, steps = cluster.limits, format_step_unit_glob(run, gate)
     return Undo(
         cluster.api_servers[0],
-        f'{UNIT_KUBECTL} uncordon {node.name} && systemctl reset-failed "{steps}"',
+        f'{command} && systemctl reset-failed "{steps}"',
         f"uncordons {node.name}",
         limits.undo_drain,
         run,
@@ -97,14 +102,33 @@ class WorkerDrain(WorkerDrill):
 
     `kubectl drain` must finish in time and the pods must be rescheduled. Once uncordoned, the node
     must be Ready.
+
+    Args:
+        drain: Returns the command that drains the named node. It runs on the first API server.
+        uncordon: Returns the command that undoes that. The undo timer runs it too.
+        drained_within: The time that the drain and the removal of the evicted pods get.
+        replicas_within: The time that their replacements get.
+        undo_after: When the node is uncordoned anyway, in case this run dies.
     """
 
     worker_index = 0
     # An aborted drain is stopped at once, so that it evicts no more pods.
     step_timeout: ClassVar[float | None] = 0.0
 
-    def __init__(self, context: DrillContext, record: Callable[[str, Any], None]) -> None:
+    def __init__(
+        self,
+        context: DrillContext,
+        record: Callable[[str, Any], None],
+        *,
+        drain: Callable[[str], str],
+        uncordon: Callable[[str], str],
+        drained_within: float,
+        replicas_within: float,
+        undo_after: float,
+    ) -> None:
         super().__init__(context, record)
+        self._drain, self._uncordon, self._undo_after = drain, uncordon, undo_after
+        self._drained_within, self._replicas_within = drained_within, replicas_within
         cluster, client = context.cluster, context.client
         self.drains, self.budgets = Drains(cluster, client), Budgets(cluster, client)
         self.controllers = Controllers(cluster, client)
@@ -194,9 +218,9 @@ class WorkerDrain(WorkerDrill):
 
     def undo(self) -> Undo:
         """Return the undo that uncordons the target."""
-        return build_uncordon_undo(
-            self.target, self.context.cluster, self.context.run, self.context.gate
-        )
+        context, command = self.context, self._uncordon(self.target.name)
+        undo = build_uncordon_undo(self.target, context.cluster, context.run, context.gate, command)
+        return replace(undo, after=self._undo_after)
 
     def list_disruptions(self) -> Sequence[tuple[Node, DisruptionKind]]:
         """Return the worker that is drained."""
@@ -204,9 +228,8 @@ class WorkerDrain(WorkerDrill):
 
     def fault_steps(self) -> Sequence[Step]:
         """Return the step that starts the drain on the first server, and start its deadline."""
-        options = f"--ignore-daemonsets --delete-emptydir-data --timeout={self._limits.drain:g}s"
-        argv = f"{UNIT_KUBECTL} drain {self.target.name} {options}"
-        self.deadline = Deadline(self._limits.drain)
+        argv = self._drain(self.target.name)
+        self.deadline = Deadline(self._drained_within)
         display_text = f"the drain of {self.target.name}"
         self.drain_step = Step(
             DRAINING,
@@ -251,7 +274,7 @@ class WorkerDrain(WorkerDrill):
                     else ()
                 ),
                 f"the drain of {node.name} ends",
-                within=limits.drain + limits.kubectl,
+                within=self._drained_within + limits.kubectl,
             )
         context.clear_cache()
         if findings := context.evaluate(self._check_and_log_drain):
@@ -263,7 +286,7 @@ class WorkerDrain(WorkerDrill):
             within=ceil(self.deadline.remaining),
         )
         message = f"every controller that lost a pod on {node.name} has its replicas again"
-        context.wait_until_passes(self._check_rescheduled, message, within=limits.replicas_back)
+        context.wait_until_passes(self._check_rescheduled, message, within=self._replicas_within)
         if self._waiting_replicas:
             self.record("waited for the uncordon", sorted(map(str, self._waiting_replicas)))
             message = (
@@ -347,7 +370,7 @@ class WorkerDrain(WorkerDrill):
                 self.target,
             ),
             f"the replicas that waited for {self.target.name} are Ready",
-            within=self._limits.replicas_back,
+            within=self._replicas_within,
         )
 
     def _check_and_log_drain(self) -> Findings:
@@ -364,7 +387,9 @@ class WorkerDrain(WorkerDrill):
 
     def recovery_steps(self) -> Sequence[Step]:
         """Return the step that uncordons the target."""
-        return [build_uncordon_step(self.target, self.context.cluster)]
+        return [
+            build_uncordon_step(self.target, self.context.cluster, self._uncordon(self.target.name))
+        ]
 
     def wait_for_recovery(self) -> None:
         """Wait until the target is schedulable and Ready."""

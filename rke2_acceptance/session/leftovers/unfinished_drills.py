@@ -28,7 +28,11 @@ from rke2_acceptance.components.nodes.readiness import NodeHeartbeat, check_node
 from rke2_acceptance.components.nodes.restore_guard import FOLLOW_THE_RESTORE, RestoreGuards
 from rke2_acceptance.components.restore_drill.seal import format_manual_unseal_hint
 from rke2_acceptance.components.vip.vip import Vip, check_vip_on_preferred_server
-from rke2_acceptance.components.workers.drain_drill import build_uncordon_step, build_uncordon_undo
+from rke2_acceptance.components.workers.drain_drill import (
+    build_uncordon_step,
+    build_uncordon_undo,
+    format_plain_uncordon,
+)
 from rke2_acceptance.components.workers.worker_drill import check_node_schedulable
 from rke2_acceptance.drills.advice import adapt_advice
 from rke2_acceptance.drills.locks import DrillLocks, describe_lock_owner
@@ -73,7 +77,9 @@ def undo_worker_drill(context: DrillContext, node: Node, *, drained: bool) -> li
     nothing was left behind.
     """
     undo, units = (
-        build_uncordon_undo(node, context.cluster, context.run, context.gate),
+        build_uncordon_undo(
+            node, context.cluster, context.run, context.gate, format_plain_uncordon(node)
+        ),
         context.units,
     )
     drill_name, nodes = f"{context.gate} of run {context.run}", (undo.node, node)
@@ -119,7 +125,7 @@ def _remove_steps(context: DrillContext, node: Node) -> None:
 def _uncordon(recovery: Recovery, node: Node) -> None:
     """Uncordon the node, and wait until it is schedulable."""
     context, cluster = recovery.context, recovery.context.cluster
-    recovery.change_all([build_uncordon_step(node, cluster)])
+    recovery.change_all([build_uncordon_step(node, cluster, format_plain_uncordon(node))])
     context.wait_until_passes(
         lambda: check_node_schedulable(Nodes(cluster, context.client).node_object(node), node),
         f"{node.name} is schedulable again",

@@ -7,8 +7,6 @@ import pytest
 
 from rke2_acceptance.cluster.queries.context import NARROWER_CLAIM, WARNINGS
 from rke2_acceptance.common.findings.verdicts import CheckFailedError, InconclusiveError
-from rke2_acceptance.components.workers.drain_drill import WorkerDrain
-from rke2_acceptance.components.workers.reboot_drill import WorkerReboot
 from rke2_acceptance.drills.locks import StopRequestedError
 from selftests.components.joined import pod_object
 from selftests.components.world import Reply
@@ -29,6 +27,7 @@ from selftests.drills.refusals.test_workers import (
     Workers,
     assert_not_started,
 )
+from selftests.drills.runbook_drills import build_drain, build_reboot
 
 INHIBITED = "Call to Reboot failed: Operation denied due to active block inhibitor"
 CSI_MOUNT = "/var/lib/kubelet/pods/1/volumes/kubernetes.io~csi/pvc-1/mount"
@@ -45,7 +44,7 @@ def run_drill(hosts, drill_class, **context_fields):
 
 
 def test_a_drain_that_moves_a_pod_claims_rescheduling(hosts):
-    run_drill(hosts, WorkerDrain)
+    run_drill(hosts, build_drain)
     assert NARROWER_CLAIM not in hosts.facts
     assert "not tested" not in str([hosts.facts, hosts.notes])
 
@@ -56,14 +55,14 @@ def test_a_drain_that_needs_no_replacement_does_not_claim_rescheduling(hosts, ha
         hosts.relay["metadata"]["ownerReferences"][0]["kind"] = "Job"
     else:
         hosts.relay["spec"]["nodeName"] = THIRD
-    run_drill(hosts, WorkerDrain)
+    run_drill(hosts, build_drain)
     assert "rescheduling was not tested" in hosts.facts[NARROWER_CLAIM]
     assert "rescheduling was not tested, because" in hosts.facts["observed"][0]
 
 
 def test_a_pod_whose_owner_never_recreates_it_is_not_evicted(hosts):
     hosts.relay["metadata"]["ownerReferences"][0].update(apiVersion="v1", kind="ConfigMap", uid="c")
-    assert_not_started(hosts, hosts.build_drill(WorkerDrain), InconclusiveError, "ConfigMap relay")
+    assert_not_started(hosts, hosts.build_drill(build_drain), InconclusiveError, "ConfigMap relay")
 
 
 def test_an_operator_that_is_losing_a_pod_does_not_lose_another(hosts):
@@ -72,11 +71,11 @@ def test_an_operator_that_is_losing_a_pod_does_not_lose_another(hosts):
     other = pod_object("db-2", THIRD, {})
     other["metadata"] |= {"ownerReferences": [owner], "deletionTimestamp": "2026-01-01T00:00:00Z"}
     hosts.kubernetes.pods.append(other)
-    assert_not_started(hosts, hosts.build_drill(WorkerDrain), InconclusiveError, "1 of 2 replicas")
+    assert_not_started(hosts, hosts.build_drill(build_drain), InconclusiveError, "1 of 2 replicas")
     del other["metadata"]["deletionTimestamp"]
     hosts.flags.clear()
     hosts.forget()
-    run_drill(hosts, WorkerDrain)
+    run_drill(hosts, build_drain)
     assert DRAIN in hosts.changes
 
 
@@ -119,13 +118,13 @@ def test_a_pod_that_is_neither_back_nor_replaced_gets_a_warning(
             add_pod(hosts, "web-3", THIRD, kind, replacement)
 
     hosts.effects["log reboot: done"] = change_pods
-    run_drill(hosts, WorkerReboot)
+    run_drill(hosts, build_reboot)
     assert ["kube-system/web-1" in text for text in hosts.facts.get(WARNINGS, [])] == [True] * warns
 
 
 def test_a_pod_that_was_not_ready_before_the_reboot_gets_no_warning(hosts):
     add_pod(hosts, "web-1", phase="Pending")
-    run_drill(hosts, WorkerReboot)
+    run_drill(hosts, build_reboot)
     assert WARNINGS not in hosts.facts
 
 
@@ -135,7 +134,7 @@ def test_a_pod_that_starts_slowly_is_awaited():
     hosts.effects["log reboot: done"] = lambda: status.update(phase="Pending")
     run_drill(
         hosts,
-        WorkerReboot,
+        build_reboot,
         show_progress=lambda text: "the pods of" in text and status.update(phase="Running"),
     )
     assert WARNINGS not in hosts.facts
@@ -151,7 +150,7 @@ def test_a_pod_that_starts_slowly_is_awaited():
 )
 def test_a_mounted_ceph_volume_gets_a_warning(hosts, mount, warns):
     hosts.say(REBOOTED, "cat /proc/mounts", Reply(f"{ROOT_MOUNT}{mount}\n{mount}\n"))
-    run_drill(hosts, WorkerReboot)
+    run_drill(hosts, build_reboot)
     warnings = hosts.facts.get(WARNINGS, [])
     assert len(warnings) == warns
     assert all("1 Ceph volume" in text and f"kubectl drain {REBOOTED}" in text for text in warnings)
@@ -166,13 +165,13 @@ def test_the_reboot_can_be_cancelled_after_the_warning_about_ceph():
             hosts.signal = "SIGINT"
 
     with pytest.raises(StopRequestedError):
-        run_drill(hosts, WorkerReboot, show_progress=interrupt_countdown)
+        run_drill(hosts, build_reboot, show_progress=interrupt_countdown)
     assert hosts.changes == []
 
 
 def test_unreadable_mounts_do_not_stop_the_reboot(hosts):
     hosts.intercept("cat /proc/mounts", FAILURE)
-    run_drill(hosts, WorkerReboot)
+    run_drill(hosts, build_reboot)
     assert f"X.1: the volumes on {REBOOTED} were not checked" in hosts.notes
 
 
@@ -193,7 +192,7 @@ def test_a_refused_reboot_ends_the_drill_at_once_with_its_error():
             pytest.fail(text)
 
     with pytest.raises(CheckFailedError, match=f"was not rebooted.*{INHIBITED}"):
-        run_drill(hosts, WorkerReboot, show_progress=forbid_waiting)
+        run_drill(hosts, build_reboot, show_progress=forbid_waiting)
     assert hosts.units == {}
     assert hosts.events[-1] == "log recovery: done"
 
@@ -201,12 +200,12 @@ def test_a_refused_reboot_ends_the_drill_at_once_with_its_error():
 def test_a_reboot_command_that_the_shutdown_has_cut_off_is_no_refusal():
     hosts = fail_reboot_command("stopping")
     run_drill(
-        hosts, WorkerReboot, show_progress=lambda text: "new boot id" in text and hosts.reboot()
+        hosts, build_reboot, show_progress=lambda text: "new boot id" in text and hosts.reboot()
     )
     assert hosts.changes == [REBOOT]
 
 
 def test_a_reboot_whose_unit_did_not_start_quotes_the_error(hosts):
     hosts.intercept(REBOOT, FAILURE)
-    drill = hosts.build_drill(WorkerReboot)
+    drill = hosts.build_drill(build_reboot)
     assert_not_started(hosts, drill, InconclusiveError, "never told.*it did not work")

@@ -9,8 +9,6 @@ from rke2_acceptance.cluster.inventory.parts import Part
 from rke2_acceptance.cluster.queries.commands import UNIT_KUBECTL
 from rke2_acceptance.common.findings.verdicts import CheckFailedError, InconclusiveError
 from rke2_acceptance.components.workers import reboot_drill
-from rke2_acceptance.components.workers.drain_drill import WorkerDrain
-from rke2_acceptance.components.workers.reboot_drill import WorkerReboot
 from rke2_acceptance.components.workers.worker_drill import UNSCHEDULABLE_TAINT
 from rke2_acceptance.drills.locks import DrillRefusedError, StopRequestedError
 from rke2_acceptance.drills.node_return import NODE_OBJECT
@@ -30,6 +28,7 @@ from selftests.drills.refusals.harness import (
     runbook_cluster,
     with_limits,
 )
+from selftests.drills.runbook_drills import build_drain, build_reboot
 
 DRAINED, REBOOTED, THIRD = WORKERS
 DRAIN = f"{UNIT_KUBECTL} drain {DRAINED} --ignore-daemonsets --delete-emptydir-data --timeout=0s"
@@ -109,7 +108,7 @@ def assert_not_started(hosts, drill, error, message):
 
 
 def test_a_worker_is_drained_under_a_timer_that_keeps_trying_to_uncordon_it(hosts):
-    drill = hosts.build_drill(WorkerDrain)
+    drill = hosts.build_drill(build_drain)
     run(drill)
     assert hosts.changes == WHOLE_DRAIN
     assert hosts.units == {}
@@ -120,7 +119,7 @@ def test_a_worker_is_drained_under_a_timer_that_keeps_trying_to_uncordon_it(host
 @pytest.mark.parametrize("cluster", [runbook_cluster(), other_cluster(without=[Part.CILIUM])])
 def test_a_worker_is_rebooted(cluster):
     hosts = Workers(cluster)
-    run(hosts.build_drill(WorkerReboot))
+    run(hosts.build_drill(build_reboot))
     assert hosts.changes == [REBOOT]
     assert any(command.endswith(REBOOT) for command in hosts.commands(REBOOTED))
 
@@ -142,12 +141,12 @@ UNHEALTHY = {
 @pytest.mark.parametrize("problem", UNHEALTHY)
 def test_no_worker_is_disrupted_in_an_unhealthy_cluster(hosts, problem):
     UNHEALTHY[problem](hosts)
-    drill = hosts.build_drill(WorkerReboot)
+    drill = hosts.build_drill(build_reboot)
     assert_not_started(hosts, drill, CheckFailedError, "unhealthy before the drill")
 
 
 @pytest.mark.parametrize(
-    ("drill_class", "name"), [(WorkerDrain, DRAINED), (WorkerReboot, REBOOTED)]
+    ("drill_class", "name"), [(build_drain, DRAINED), (build_reboot, REBOOTED)]
 )
 class TestEitherDrill:
     def test_a_worker_that_someone_cordoned_is_left_alone(self, hosts, drill_class, name):
@@ -194,7 +193,7 @@ def test_a_worker_is_not_drained_unless_its_pods_can_be_recreated(
     hosts, break_cluster, error, message
 ):
     break_cluster(hosts)
-    drill = hosts.build_drill(WorkerDrain)
+    drill = hosts.build_drill(build_drain)
     drill.check_health = tuple
     assert_not_started(hosts, drill, error, message)
 
@@ -207,19 +206,19 @@ def test_on_other_clusters_taints_block_the_drain(tainted, message):
     hosts = Workers(other_cluster())
     for name in tainted:
         hosts.kubernetes.taint(name, RESERVED)
-    assert_not_started(hosts, hosts.build_drill(WorkerDrain), DrillRefusedError, message)
+    assert_not_started(hosts, hosts.build_drill(build_drain), DrillRefusedError, message)
 
 
 def test_on_other_clusters_one_schedulable_node_is_enough_for_the_drain():
     hosts = Workers(other_cluster())
     hosts.kubernetes.taint(REBOOTED, RESERVED)
-    run(hosts.build_drill(WorkerDrain))
+    run(hosts.build_drill(build_drain))
     assert hosts.changes == WHOLE_DRAIN
 
 
 def test_an_interrupted_drain_is_stopped_at_once_and_before_the_uncordon():
     hosts = Workers(with_limits(runbook_cluster(), server_stop=600.0, kubectl=600.0))
-    drill = hosts.build_drill(WorkerDrain)
+    drill = hosts.build_drill(build_drain)
     # A wait would give the drain the time to finish.
     drill.context.show_progress = lambda text: "waiting" in text and hosts.units.pop(DRAIN_UNIT)
 
@@ -274,7 +273,7 @@ def test_a_drain_that_goes_wrong_does_not_pass_and_is_undone(
 ):
     hosts.effects[f"log {event}: done"] = lambda: break_cluster(hosts)
     with pytest.raises(error, match=message):
-        run(hosts.build_drill(WorkerDrain))
+        run(hosts.build_drill(build_drain))
     assert UNCORDON in hosts.changes
     assert hosts.units == {}
 
@@ -287,7 +286,7 @@ def test_a_drain_that_goes_wrong_does_not_pass_and_is_undone(
 def test_the_timer_stays_armed_until_the_drained_worker_is_back(hosts, break_cluster):
     hosts.effects[f"log uncordon {DRAINED}: done"] = lambda: break_cluster(hosts)
     with pytest.raises(UndoFailedError, match=f"could not confirm that {DRAINED} is schedulable"):
-        run(hosts.build_drill(WorkerDrain))
+        run(hosts.build_drill(build_drain))
     assert hosts.changes == ["arm", DRAIN, UNCORDON, "latch"]
 
 
@@ -306,7 +305,7 @@ def test_the_timer_stays_armed_until_the_drained_worker_is_back(hosts, break_clu
 )
 def test_a_worker_is_not_rebooted_unless_it_would_come_back(hosts, break_cluster, message):
     break_cluster(hosts)
-    drill = hosts.build_drill(WorkerReboot)
+    drill = hosts.build_drill(build_reboot)
     drill.check_health = tuple
     assert_not_started(hosts, drill, CheckFailedError, message)
 
@@ -314,20 +313,20 @@ def test_a_worker_is_not_rebooted_unless_it_would_come_back(hosts, break_cluster
 def test_a_worker_needs_no_label_if_the_inventory_has_none():
     hosts = Workers(replace(other_cluster(), worker_label=None))
     hosts.nodes[REBOOTED]["metadata"]["labels"].clear()
-    run(hosts.build_drill(WorkerReboot))
+    run(hosts.build_drill(build_reboot))
     assert hosts.changes == [REBOOT]
 
 
 def test_a_reboot_that_never_reached_the_worker_is_inconclusive_and_not_repeated(hosts):
     hosts.intercept(REBOOT, NO_RESPONSE, times=1)
-    assert_not_started(hosts, hosts.build_drill(WorkerReboot), InconclusiveError, "never told")
+    assert_not_started(hosts, hosts.build_drill(build_reboot), InconclusiveError, "never told")
     assert hosts.events[-1] == "log recovery: done"
 
 
 def test_a_worker_that_ignores_the_reboot_fails_the_drill(hosts):
     del hosts.effects[REBOOT]
     with pytest.raises(CheckFailedError, match="was not rebooted"):
-        run(hosts.build_drill(WorkerReboot))
+        run(hosts.build_drill(build_reboot))
     assert hosts.changes == [REBOOT]
 
 
@@ -356,19 +355,19 @@ def test_a_worker_that_does_not_come_back_as_it_was_fails_the_drill(
     hosts.kubernetes.pods.append(pod_object("web", REBOOTED, {}))
     hosts.effects["log reboot: done"] = lambda: break_cluster(hosts)
     with pytest.raises(CheckFailedError, match=message):
-        run(hosts.build_drill(WorkerReboot))
+        run(hosts.build_drill(build_reboot))
     assert hosts.events[-1] == f"log recovery: {recovery}"
 
 
 def test_a_reboot_that_the_api_has_not_seen_is_not_confirmed(hosts):
     hosts.effects["log reboot: done"] = lambda: hosts.report_boot(BOOT_ID)
     with pytest.raises(InconclusiveError, match="has reported no new boot"):
-        run(hosts.build_drill(WorkerReboot))
+        run(hosts.build_drill(build_reboot))
 
 
 def test_an_interrupted_drill_waits_until_the_reboot_is_over():
     hosts = Workers(with_limits(runbook_cluster(), reboot=600.0))
-    drill = hosts.build_drill(WorkerReboot)
+    drill = hosts.build_drill(build_reboot)
     drill.context.show_progress = lambda text: "under way" in text and hosts.reboot()
     hosts.effects[REBOOT] = lambda: setattr(hosts, "signal", "SIGINT")
     with pytest.raises(StopRequestedError):
@@ -378,13 +377,13 @@ def test_an_interrupted_drill_waits_until_the_reboot_is_over():
 
 def test_a_reboot_that_was_prevented_is_not_awaited(hosts):
     hosts.flags.add("STOP")
-    assert_not_started(hosts, hosts.build_drill(WorkerReboot), StopRequestedError, "a colleague")
+    assert_not_started(hosts, hosts.build_drill(build_reboot), StopRequestedError, "a colleague")
     assert hosts.events[-1] == "log recovery: done"
 
 
 def test_a_reboot_that_never_reached_the_worker_is_not_awaited(hosts):
     hosts.intercept(REBOOT, NO_RESPONSE)
-    drill = hosts.build_drill(WorkerReboot)
+    drill = hosts.build_drill(build_reboot)
     drill.prepare()
     drill.context.change_all(drill.fault_steps())
     drill.context.wait_until_passes = Mock()
@@ -396,12 +395,12 @@ def test_a_reboot_that_never_reached_the_worker_is_not_awaited(hosts):
 def test_an_unreachable_worker_may_be_rebooting_and_is_awaited():
     hosts = Workers(with_limits(runbook_cluster(), reboot=600.0))
     hosts.effects["log reboot: done"] = lambda: hosts.intercept("boot_id", NO_RESPONSE, times=3)
-    run(hosts.build_drill(WorkerReboot))
+    run(hosts.build_drill(build_reboot))
     assert hosts.changes == [REBOOT]
 
 
 def test_a_worker_that_leaves_the_cluster_after_the_preconditions_is_not_rebooted(hosts):
-    drill = hosts.build_drill(WorkerReboot)
+    drill = hosts.build_drill(build_reboot)
 
     def remove_node(*_checks):
         del hosts.nodes[REBOOTED]
@@ -413,7 +412,7 @@ def test_a_worker_that_leaves_the_cluster_after_the_preconditions_is_not_reboote
 
 def test_a_worker_must_stay_ready_for_a_while_after_its_reboot():
     hosts = Workers(with_limits(runbook_cluster(), ready_holds=600.0))
-    drill = hosts.build_drill(WorkerReboot)
+    drill = hosts.build_drill(build_reboot)
     drill.context.wait_and_report = lambda check, *_, **__: drill.context.require(check)
     with pytest.raises(CheckFailedError, match="must stay Ready for 600 s"):
         run(drill)
@@ -422,7 +421,7 @@ def test_a_worker_must_stay_ready_for_a_while_after_its_reboot():
 def test_a_drain_that_exits_without_cordoning_is_explained(hosts):
     hosts.effects[DRAIN] = lambda: hosts.units.update({DRAIN_UNIT: FAILED})
     with pytest.raises(InconclusiveError, match=r"is not cordoned.*kubectl drain exited"):
-        run(hosts.build_drill(WorkerDrain))
+        run(hosts.build_drill(build_drain))
     assert hosts.changes == WHOLE_DRAIN
 
 
@@ -436,7 +435,7 @@ def test_the_time_for_which_a_worker_is_ready_restarts_after_an_interruption(
     clock = Mock(monotonic=lambda: 0.0)
     monkeypatch.setattr(reboot_drill, "time", clock)
     hosts = Workers(with_limits(runbook_cluster(), ready_holds=600.0))
-    drill = hosts.build_drill(WorkerReboot)
+    drill = hosts.build_drill(build_reboot)
 
     def sample_later(check, _description, *, within):
         clock.monotonic = lambda: 400.0
@@ -457,7 +456,7 @@ def test_after_a_late_response_a_new_request_decides_whether_a_worker_is_ready(
     clock = Mock(monotonic=lambda: 0.0)
     monkeypatch.setattr(reboot_drill, "time", clock)
     hosts = Workers(with_limits(runbook_cluster(), ready_holds=600.0))
-    drill = hosts.build_drill(WorkerReboot)
+    drill = hosts.build_drill(build_reboot)
 
     def generate_times():
         yield 10.0
@@ -474,7 +473,7 @@ def test_after_a_late_response_a_new_request_decides_whether_a_worker_is_ready(
 
 
 def test_a_worker_that_fails_again_after_the_waits_fails_the_drill(hosts):
-    drill = hosts.build_drill(WorkerReboot)
+    drill = hosts.build_drill(build_reboot)
     drill.prepare()
     assert drill.check_during_fault() == ()
     hosts.kubernetes.ready(REBOOTED, "False")
@@ -483,7 +482,7 @@ def test_a_worker_that_fails_again_after_the_waits_fails_the_drill(hosts):
 
 
 def test_a_worker_has_not_recovered_while_it_is_not_ready(hosts):
-    drill = hosts.build_drill(WorkerReboot)
+    drill = hosts.build_drill(build_reboot)
     drill.context.baseline = {drill.target: frozenset({NODE_OBJECT})}
     hosts.kubernetes.ready(REBOOTED, "False")
     with pytest.raises(CheckFailedError, match=f"{REBOOTED} is not Ready"):
@@ -501,7 +500,7 @@ def test_with_another_cni_every_daemonset_must_return_but_no_other_pod():
     with pytest.raises(
         CheckFailedError, match="no Ready pod of DaemonSet kube-system/canal"
     ) as end:
-        run(hosts.build_drill(WorkerReboot))
+        run(hosts.build_drill(build_reboot))
     assert "kube-system/web" not in str(end.value)
 
 
@@ -513,12 +512,12 @@ class TestPodOfAnOperator:
         owner.update(apiVersion="example.com/v1", kind=kind, name="db", uid="db")
 
     def test_it_may_move_to_another_worker(self, hosts):
-        run(hosts.build_drill(WorkerDrain))
+        run(hosts.build_drill(build_drain))
         assert hosts.changes == WHOLE_DRAIN
 
     def test_it_must_be_ready_before_the_drain(self, hosts):
         hosts.relay["status"]["containerStatuses"][0]["ready"] = False
-        drill = hosts.build_drill(WorkerDrain)
+        drill = hosts.build_drill(build_drain)
         assert_not_started(hosts, drill, InconclusiveError, "db has 0 of 1 replicas ready")
 
     def drain_without_replacement(self, hosts):
@@ -527,7 +526,7 @@ class TestPodOfAnOperator:
             hosts.kubernetes.remove("relay-1")
 
         hosts.effects[DRAIN] = drain
-        run(hosts.build_drill(WorkerDrain))
+        run(hosts.build_drill(build_drain))
 
     def test_it_must_be_replaced(self, hosts, kind):
         with pytest.raises(CheckFailedError, match=f"{kind} kube-system/db has 0 of 1 replicas"):
@@ -535,5 +534,5 @@ class TestPodOfAnOperator:
 
     def test_a_pod_that_runs_only_once_is_not_evicted(self, hosts):
         hosts.relay["spec"]["restartPolicy"] = "Never"
-        drill = hosts.build_drill(WorkerDrain)
+        drill = hosts.build_drill(build_drain)
         assert_not_started(hosts, drill, InconclusiveError, "db may not replace")

@@ -13,14 +13,13 @@ import pytest
 
 from rke2_acceptance.common.findings.verdicts import CheckFailedError, InconclusiveError
 from rke2_acceptance.components.control_plane.outage import ControlPlaneOutage
-from rke2_acceptance.components.workers.drain_drill import WorkerDrain
-from rke2_acceptance.components.workers.reboot_drill import WorkerReboot
 from rke2_acceptance.drills.command_drill import CommandDrill
 from rke2_acceptance.drills.disruptive_commands import list_effects
 from rke2_acceptance.drills.recovery import UndoFailedError
 from rke2_acceptance.session.changes.health import DRILL_HEALTH_CHECKS
 from rke2_acceptance.session.changes.server_guard import ServerGuard
 from selftests.drills.refusals.harness import Hosts, run
+from selftests.drills.runbook_drills import build_drain, build_outage, build_reboot
 from selftests.operations.disruption import ways
 from selftests.operations.disruption.test_every_way import inject
 from selftests.operations.restore.harness import AGENT, SECOND, RestoreLab
@@ -29,8 +28,8 @@ pytestmark = pytest.mark.thorough
 
 COMMANDS = ("systemctl restart 'rke2-*'", f"{ways.KILLALL}; systemctl start 'rke2-*'", ways.REBOOT)
 BUILT_IN_DRILLS = {
-    SECOND: [ControlPlaneOutage],
-    AGENT: [partial(WorkerDrain, record=Mock()), partial(WorkerReboot, record=Mock())],
+    SECOND: [build_outage],
+    AGENT: [partial(build_drain, record=Mock()), partial(build_reboot, record=Mock())],
 }
 
 

@@ -12,8 +12,6 @@ from rke2_acceptance.cluster.queries.findings import Level
 from rke2_acceptance.cluster.queries.requests import HostCommand
 from rke2_acceptance.components.control_plane.outage import ControlPlaneOutage
 from rke2_acceptance.components.restore_drill.preflight import require_restore_preconditions
-from rke2_acceptance.components.workers.drain_drill import WorkerDrain
-from rke2_acceptance.components.workers.reboot_drill import WorkerReboot
 from rke2_acceptance.drills.command_drill import CommandDrill
 from rke2_acceptance.drills.locks import DrillRefusedError
 from rke2_acceptance.drills.run_drill import run_drill
@@ -26,6 +24,7 @@ from rke2_acceptance.session.changes.health import DRILL_HEALTH_CHECKS
 from rke2_acceptance.session.changes.server_guard import ServerGuard
 from selftests.components.gate_runner import run_gate
 from selftests.drills.refusals.harness import Hosts
+from selftests.drills.runbook_drills import build_drain, build_outage, build_reboot
 from selftests.operations.restore.harness import AGENT, FIRST, SECOND, LabClient
 from selftests.operations.rolls.harness import RollLab
 
@@ -96,15 +95,15 @@ def try_drill(lab, build_drill, target, accepted=None):
 
 
 def try_outage(lab, accepted=None):
-    return try_drill(lab, ControlPlaneOutage, SECOND, accepted)
+    return try_drill(lab, build_outage, SECOND, accepted)
 
 
 def try_drain(lab):
-    return try_drill(lab, partial(WorkerDrain, record=MagicMock()), AGENT)
+    return try_drill(lab, partial(build_drain, record=MagicMock()), AGENT)
 
 
 def try_reboot(lab):
-    return try_drill(lab, partial(WorkerReboot, record=MagicMock()), AGENT)
+    return try_drill(lab, partial(build_reboot, record=MagicMock()), AGENT)
 
 
 def try_command_drill(command, lab, *, target=SECOND, undo="true", accepted=None):

@@ -11,9 +11,7 @@ _SAFE_FOR_AGENT_DRILLS = ("D2.nodes", "D2.coredns")
 GATES: tuple[Gate, ...] = (
     Gate(
         id="W-1",
-        short_title="drain of a worker",
         phase=Phase.W,
-        title="a drained worker is emptied, its pods come back elsewhere, and it is uncordoned",
         section=f"{_SECTION}, W-1 (former F6-4)",
         stop=(
             "drain hangs on un-evictable pods (investigate PodDisruptionBudgets), node not "
@@ -47,9 +45,7 @@ GATES: tuple[Gate, ...] = (
     ),
     Gate(
         id="W-2",
-        short_title="reboot of a worker",
         phase=Phase.W,
-        title="a rebooted worker becomes and stays Ready, with its label and its Cilium agent",
         section=f"{_SECTION}, W-2 (former F6-5)",
         stop=(
             "node not Ready after 10 min, label lost, or the Cilium agent on that node not "
@@ -58,7 +54,6 @@ GATES: tuple[Gate, ...] = (
         drill=True,
         impact="reboots a worker",
         needs_authorization=True,
-        depends_on=("W-1",),
         requires=frozenset({Part.AGENTS}),
         extra_demands=(
             "rke2-agent is enabled, or it would not start again, and the node keeps its machine "

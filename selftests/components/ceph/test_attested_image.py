@@ -20,6 +20,10 @@ from rke2_acceptance.session.order import attesting, withdrawals
 from rke2_acceptance.session.outcomes import GateAttempt
 from rke2_acceptance.session.records import serialize_findings
 from selftests.components.ceph.ceph import CephApi, cluster_with_rbd_host
+from selftests.components.ceph.volume_steps import (
+    delete_claim,
+    provision_claim,
+)
 from selftests.components.world import wetopi
 from selftests.drills.killed import lab_and_runners
 from selftests.records.applylog.log_builder import AT, OTHER_IDENTITY, LogBuilder
@@ -142,7 +146,7 @@ def test_the_request_describes_where_the_image_really_was():
 
 def provision(**faults):
     lifecycle = VolumeLifecycle(CephApi(cluster=wetopi(), **faults).trial("F2.volume"))
-    lifecycle.provision()
+    provision_claim(lifecycle)
     return lifecycle
 
 
@@ -157,7 +161,7 @@ def test_nothing_can_be_attested_while_the_claim_or_its_volume_remains(faults):
 
 def test_an_acceptance_of_the_missing_host_also_covers_the_request():
     with pytest.raises(InconclusiveError) as accepted:
-        provision().delete_claim()
+        delete_claim(provision())
     with pytest.raises(InconclusiveError) as requested:
         attesting.require_answer(GATE, provision().delete_claim_without_rbd(), None, build_log())
     expected = list_observations(serialize_findings(str(accepted.value)))

@@ -11,6 +11,10 @@ from rke2_acceptance.components.ceph.csi.logs import check_csi_errors_resolved
 from rke2_acceptance.components.ceph.csi.volume_lifecycle import VolumeLifecycle
 from selftests.components.ceph.ceph import CephApi
 from selftests.components.ceph.test_csi_logs import GOOD, INFO, VOLUME_NAMES, log
+from selftests.components.ceph.volume_steps import (
+    delete_claim,
+    provision_claim,
+)
 from selftests.components.world import AT
 
 ERROR = "E0830 03:00:01.000000       1 utils.go:1]"
@@ -84,8 +88,8 @@ def run_volume_test(now):
     api = PanickedDriverApi()
     api.created_at = now
     lifecycle = VolumeLifecycle(api.trial("F2.volume"))
-    lifecycle.provision()
-    lifecycle.delete_claim()
+    provision_claim(lifecycle)
+    delete_claim(lifecycle)
     return check_csi_errors_resolved(*lifecycle.fetch_driver_logs(), lifecycle.deleted_volume)
 
 

@@ -149,13 +149,13 @@ def _to_volume(item: PersistentVolume) -> Volume:
     )
 
 
-def check_claim_bound(claim: Claim | None, warnings: Sequence[str], cluster: Cluster) -> Findings:
+def check_claim_bound(claim: Claim | None, warnings: Sequence[str], within: float) -> Findings:
     """Return a finding, with the first warning event, unless the claim is Bound."""
     if claim is None:
         raise InconclusiveError(Finding("the claim is gone: someone else deleted it"))
     if claim.phase == "Bound":
         return ()
-    message = f"the claim is {claim.phase} after {cluster.limits.pvc_bound:g} s"
+    message = f"the claim is {claim.phase} after {within:g} s"
     finding = Finding(
         message,
         expected="must be Bound",

@@ -4,10 +4,8 @@ from rke2_acceptance.common.findings.causes import Cause
 from rke2_acceptance.procedures.model.gate import Gate, GateScope
 from rke2_acceptance.procedures.runbook.phases import Phase
 from rke2_acceptance.procedures.runbook.tables import deviations
-from rke2_acceptance.procedures.runbook.tables.phase_f import F1_GATES
 
 _F2_SECTION = "Phase F, F2"
-_ENCRYPTION_GATES = ("F2.enc-i", "F2.enc-ii")
 _STOP_ENCRYPTION = (
     "[encryption-gate] measured-protection checks failing: do not run the csi playbook"
 )
@@ -21,14 +19,11 @@ _SANDBOX_DEVIATION = "the objects are created in a temporary namespace, which is
 GATES: tuple[Gate, ...] = (
     Gate(
         id="F2.enc-i",
-        short_title="encryption is on before the Ceph Secret is created",
         phase=Phase.F,
-        title="every server reports that Secrets are encrypted before the Ceph Secret is created",
         section=f"{_F2_SECTION}, STOP [encryption-gate], check (i)",
         stop=_STOP_ENCRYPTION,
         queries=("encryption.cluster_status",),
         attestable=True,
-        depends_on=tuple(gate.id for gate in F1_GATES),
         deviation=(
             "stage `reencrypt_finished` is accepted like `start`, because it remains after a "
             "completed rotation; the hash annotations are also counted, because `All hashes "
@@ -40,12 +35,7 @@ GATES: tuple[Gate, ...] = (
     ),
     Gate(
         id="F2.pre",
-        short_title="CSI settings are filled in, the user is not admin",
         phase=Phase.F,
-        title=(
-            "the CSI settings have no placeholder left, the Ceph user is not admin, and a person "
-            "has confirmed the clusterID and the pool"
-        ),
         section=f"{_F2_SECTION}, human prerequisites",
         stop="the playbook fails early on placeholders or a missing Secret, by design; never edit "
         "tracked files at apply time",
@@ -53,7 +43,6 @@ GATES: tuple[Gate, ...] = (
             "ceph_settings.newest_config",
             "ceph_settings.ceph_cluster",
         ),
-        depends_on=("F2.enc-i",),
         attestable=True,
         extra_demands=(
             "The files must be valid, F1 must have tested their monitors, their class must be one "
@@ -76,10 +65,8 @@ GATES: tuple[Gate, ...] = (
     Gate(
         id="F2.enc-ii",
         phase=Phase.F,
-        title="etcd stores the Ceph Secret encrypted",
         section=f"{_F2_SECTION}, STOP [encryption-gate], check (ii)",
         stop=_STOP_ENCRYPTION,
-        depends_on=("F2.enc-i",),
         has_cleanup_stop=True,
         deviation=(
             "only the length and the first bytes of the value in etcd leave the server; "
@@ -91,14 +78,11 @@ GATES: tuple[Gate, ...] = (
     ),
     Gate(
         id="F2.pods",
-        short_title="CSI provisioner and node plugins run",
         phase=Phase.F,
-        title="the CSI provisioner runs, and every worker runs one CSI node plugin",
         section=f"{_F2_SECTION}, install",
         stop=_STOP_PVC_PENDING,
         queries=("rollouts.csi",),
         reads="from the Kubernetes API: the pods of the CSI driver, until they are Ready",
-        depends_on=_ENCRYPTION_GATES,
         deviation="`all Running` does not cover the containers, so all of them must also be ready",
         extra_demands=(
             "Every worker needs a node plugin to mount volumes, and the rollout must be complete, "
@@ -113,9 +97,7 @@ GATES: tuple[Gate, ...] = (
     ),
     Gate(
         id="F2.class",
-        short_title="the StorageClass provisions RBD images",
         phase=Phase.F,
-        title="the StorageClass provisions RBD images in the pool, and allows volume expansion",
         section=f"{_F2_SECTION}, install",
         stop=_STOP_PVC_PENDING,
         reads="from the Kubernetes API: the StorageClass that the inventory names, and its Secrets",
@@ -124,19 +106,15 @@ GATES: tuple[Gate, ...] = (
             "expects the image to leave that pool, and must name the Secret that expansion needs. "
             "The Secrets that it names must exist, because volumes would fail otherwise."
         ),
-        depends_on=_ENCRYPTION_GATES,
         acceptable=True,
         keeps_history=False,
     ),
     Gate(
         id="F2.bound",
-        short_title="a PVC is Bound within a minute",
         phase=Phase.F,
-        title="a PVC is Bound within a minute",
         section=f"{_F2_SECTION}, PVC acceptance (a)",
         stop=_STOP_PVC_PENDING,
         creates=True,
-        depends_on=(*_ENCRYPTION_GATES, "F2.pods", "F2.class"),
         extra_demands="The volume must be new, because an existing one does not test the driver.",
         verdict_reusable=False,
         deviation=_SANDBOX_DEVIATION,
@@ -146,11 +124,9 @@ GATES: tuple[Gate, ...] = (
     Gate(
         id="F2.b",
         phase=Phase.F,
-        title="a pod mounts the volume and writes to it",
         section=f"{_F2_SECTION}, PVC acceptance (b)",
         stop=_STOP_ACCEPTANCE,
         creates=True,
-        depends_on=(*_ENCRYPTION_GATES, "F2.bound"),
         extra_demands="The mount must be an RBD device, because the data is otherwise not in Ceph.",
         verdict_reusable=False,
         deviation=f"{_SANDBOX_DEVIATION}; the written data is read back from a mounted RBD device",
@@ -158,28 +134,20 @@ GATES: tuple[Gate, ...] = (
     ),
     Gate(
         id="F2.c",
-        short_title="a volume's data outlives its pod",
         phase=Phase.F,
-        title="a new pod can read the data that the previous pod wrote",
         section=f"{_F2_SECTION}, PVC acceptance (c)",
         stop=_STOP_ACCEPTANCE,
         creates=True,
-        depends_on=(*_ENCRYPTION_GATES, "F2.b"),
         verdict_reusable=False,
         deviation=_SANDBOX_DEVIATION,
         keeps_history=False,
     ),
     Gate(
         id="F2.d",
-        short_title="a deleted PVC's RBD image is gone",
         phase=Phase.F,
-        title=(
-            "after the PVC is deleted, its image is gone from the pool and from the pool's trash"
-        ),
         section=f"{_F2_SECTION}, PVC acceptance (d)",
         stop=_STOP_ACCEPTANCE,
         creates=True,
-        depends_on=(*_ENCRYPTION_GATES, "F2.c"),
         verdict_reusable=False,
         attestable=True,
         attested_afterwards=True,
@@ -199,14 +167,10 @@ GATES: tuple[Gate, ...] = (
     ),
     Gate(
         id="F2.e",
-        short_title="the CSI driver's logs have no unresolved error",
         phase=Phase.F,
-        title="every error that the CSI driver logged for this volume was followed by a success",
         section=f"{_F2_SECTION}, PVC acceptance (e)",
         stop=_STOP_ACCEPTANCE,
         creates=True,
-        # F2.d can be attested in a run that has no volume, so F2.c must be named too.
-        depends_on=(*_ENCRYPTION_GATES, "F2.c", "F2.d"),
         deviation=(
             "the logs of all containers of all pods are read, including those from before a "
             "restart, because `kubectl logs deploy/…` shows only one pod's first container, and "

@@ -1,8 +1,5 @@
 """Phase F2, the CSI driver: encryption gate and installation (runbook, F2)."""
 
-# `make docs` generates the comment above each test from
-# rke2_acceptance/procedures/runbook/tables/phase_f2.py. Phase F also waits for phase W.
-
 from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any
@@ -33,6 +30,7 @@ from rke2_acceptance.components.ceph.csi.settings import (
     require_attested_fsid_and_pool,
     summarize_cluster_ids,
 )
+from rke2_acceptance.components.pods.rollouts import check_rollout_completes_in_time
 from rke2_acceptance.components.pods.system_components import list_csi_plugin_nodes
 from rke2_acceptance.components.preconditions.checkouts import (
     check_checkout_on_clean_main,
@@ -53,21 +51,14 @@ from ..helpers import (
     Record,
     Statement,
     about_workload,
-    assert_after_csi_starts,
-    assert_csi_rolled_out,
-    assert_only_warnings,
-    check_softly,
     client,
     describe_ready_pods,
     exclude_replaced_pods,
     get_ceph_settings,
     list_storage_class_problems,
     record_pod_nodes,
-    retry,
-    soft_checks,
-    softly,
-    watch_for_crashes,
 )
+from ..retries import check_softly, retry, soft_checks, softly, wait_policy, watch_for_crashes
 from ..sentences import describe_encryption
 
 if TYPE_CHECKING:
@@ -85,11 +76,25 @@ if TYPE_CHECKING:
     from rke2_acceptance.session.run import Run
 
 
-# Claim: every server reports that Secrets are encrypted before the Ceph Secret is created.
-# Mode: read-only. What it cannot measure needs --attest.
-# After: F1.a, F1.b, F1.nat, F1.f, F1.c, F1.d, F1.e, F1.gw, F1.ping, F1.trace, F1.3300 and F1.6789.
-# A failure cannot be accepted.
-@gate("F2.enc-i")
+@gate(
+    "F2.enc-i",
+    after=[
+        "F1.a",
+        "F1.b",
+        "F1.nat",
+        "F1.f",
+        "F1.c",
+        "F1.d",
+        "F1.e",
+        "F1.gw",
+        "F1.ping",
+        "F1.trace",
+        "F1.3300",
+        "F1.6789",
+    ],
+    claim="every server reports that Secrets are encrypted before the Ceph Secret is created",
+    label="encryption is on before the Ceph Secret is created",
+)
 def test_secrets_are_encrypted_before_the_ceph_secret_is_made(
     *,
     encryption: Encryption,
@@ -104,11 +109,9 @@ def test_secrets_are_encrypted_before_the_ceph_secret_is_made(
     STOP: the check fails: do not create csi-rbd-secret.
     """
     cluster = encryption.cluster
-    findings = check_encryption_enabled(
-        wait_for_encryption_status(encryption.cluster_status.polling(), wait, cluster.limits),
-        cluster,
-    )
-    require_no_findings(findings)
+    poll, limits = encryption.cluster_status.polling(), cluster.limits
+    status = wait_for_encryption_status(poll, wait, limits, within=limits.encryption_settles)
+    require_no_findings(check_encryption_enabled(status, cluster))
     clock = encryption.latest_server_time.refresh()
     secret = get_ceph_secret_ref(cluster)
     require_encryption_checked_first(
@@ -121,27 +124,15 @@ def test_secrets_are_encrypted_before_the_ceph_secret_is_made(
     record("observed", describe_encryption(cluster))
 
 
-# Claim: etcd stores the Ceph Secret encrypted.
-# Mode: read-only. It can order a CLEANUP STOP.
-# After: F2.enc-i. A failure cannot be accepted.
-@gate("F2.enc-ii")
-def test_etcd_keeps_the_ceph_secret_encrypted(cleanup: CredentialCleanup, record: Record) -> None:
-    """Runbook F2: `etcdctl get /registry/secrets/kube-system/csi-rbd-secret` shows ciphertext.
-
-    STOP: plaintext: do not run the csi playbook.
-    """
-    require_no_findings(cleanup.check_credential_protected(get_ceph_credential(cleanup.cluster)))
-    record(
-        "observed",
-        f"The value that etcd stores for {get_ceph_secret_ref(cleanup.cluster)} is ciphertext.",
-    )
-
-
-# Claim: the CSI settings have no placeholder left, the Ceph user is not admin, and a person has
-# confirmed the clusterID and the pool.
-# Mode: read-only. It also needs --attest.
-# After: F2.enc-i. A failure can be accepted.
-@gate("F2.pre")
+@gate(
+    "F2.pre",
+    after="F2.enc-i",
+    claim=(
+        "the CSI settings have no placeholder left, the Ceph user is not admin, and a person has "
+        "confirmed the clusterID and the pool"
+    ),
+    label="CSI settings are filled in, the user is not admin",
+)
 def test_the_driver_may_be_installed_with_what_there_is(
     ceph_settings: CephSettings,
     statement: Statement,
@@ -190,13 +181,34 @@ def test_the_driver_may_be_installed_with_what_there_is(
     require_attested_fsid_and_pool(statement(), config, cluster)
 
 
-# Mode: read-only.
-# After: F2.enc-i and F2.enc-ii. A failure can be accepted.
-@gate("F2.pods", claim="the CSI provisioner runs, and every worker runs one CSI node plugin")
+@gate("F2.enc-ii", after="F2.enc-i", claim="etcd stores the Ceph Secret encrypted")
+def test_etcd_keeps_the_ceph_secret_encrypted(cleanup: CredentialCleanup, record: Record) -> None:
+    """Runbook F2: `etcdctl get /registry/secrets/kube-system/csi-rbd-secret` shows ciphertext.
+
+    STOP: plaintext: do not run the csi playbook.
+    """
+    require_no_findings(cleanup.check_credential_protected(get_ceph_credential(cleanup.cluster)))
+    record(
+        "observed",
+        f"The value that etcd stores for {get_ceph_secret_ref(cleanup.cluster)} is ciphertext.",
+    )
+
+
+def _assert_csi_rolled_out(rollouts: Rollouts, wait: Wait, run: Run) -> None:
+    poll, policy = rollouts.csi.polling(), wait_policy(run, within="pod_ready")
+    require_no_findings(check_rollout_completes_in_time(poll, run.cluster, wait, policy))
+
+
+@gate(
+    "F2.pods",
+    after=["F2.enc-i", "F2.enc-ii"],
+    claim="the CSI provisioner runs, and every worker runs one CSI node plugin",
+    label="CSI provisioner and node plugins run",
+)
 @retry(
-    assert_after_csi_starts,
+    within="pod_ready",
     until="the CSI driver runs",
-    then=assert_csi_rolled_out,
+    then=_assert_csi_rolled_out,
     hint=Diagnose("helm -n kube-system status ceph-csi-rbd"),
     may_be_effect=True,
     subjects=about_workload("kube-system", "ceph-csi-rbd-nodeplugin"),
@@ -236,11 +248,11 @@ def test_the_csi_driver_runs(
     record("observed", describe_ready_pods(pods, "Ceph CSI"))
 
 
-# Mode: read-only.
-# After: F2.enc-i and F2.enc-ii. A failure can be accepted.
 @gate(
     "F2.class",
+    after=["F2.enc-i", "F2.enc-ii"],
     claim="the StorageClass provisions RBD images in the pool, and allows volume expansion",
+    label="the StorageClass provisions RBD images",
 )
 @soft_checks()
 def test_the_storage_class_is_as_designed(
@@ -278,7 +290,7 @@ def test_the_storage_class_is_as_designed(
         assert not fsid.startswith("<"), f"clusterID is {fsid!r}, expected Ceph's fsid"
     with softly():
         findings = storage_classes.missing_secrets(parameters)
-        assert_only_warnings(record, findings)
+        require_only_warnings(record, findings)
     record("observed", _describe_storage_class(ceph.storage_class, settings))
 
 

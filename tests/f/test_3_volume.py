@@ -1,8 +1,5 @@
 """Phase F2, the CSI driver: the lifecycle of one volume (runbook, F2, PVC acceptance)."""
 
-# `make docs` generates the comment above each test from
-# rke2_acceptance/procedures/runbook/tables/phase_f2.py. Phase F also waits for phase W.
-
 from __future__ import annotations
 
 from typing import TYPE_CHECKING
@@ -13,21 +10,30 @@ from rke2_acceptance.common.messages.text import format_count
 from rke2_acceptance.components.ceph.csi.logs import check_csi_errors_resolved, summarize_csi_logs
 
 if TYPE_CHECKING:
+    from rke2_acceptance.api import Cluster
     from rke2_acceptance.components.ceph.csi.volume_lifecycle import VolumeLifecycle
 
     from ..helpers import Record, Statement
 
+MARKER = "/mnt/data/marker.txt"
 
-# Claim: a PVC is Bound within a minute.
-# Mode: creates temporary objects.
-# After: F2.enc-i, F2.enc-ii, F2.pods and F2.class. A failure cannot be accepted.
-@gate("F2.bound")
-def test_a_claim_is_bound_in_time(volume: VolumeLifecycle, record: Record) -> None:
+
+@gate(
+    "F2.bound",
+    after=["F2.enc-i", "F2.enc-ii", "F2.pods", "F2.class"],
+    claim="a PVC is Bound within a minute",
+    label="a PVC is Bound within a minute",
+)
+def test_a_claim_is_bound_in_time(
+    volume: VolumeLifecycle, cluster: Cluster, record: Record
+) -> None:
     """Runbook F2: `kubectl get pvc ceph-rbd-test -w` → Bound within ~1 min.
 
     STOP: PVC Pending (describe it; check provisioner logs).
     """
-    findings, summary = volume.provision()
+    findings, summary = volume.provision(
+        claim_name="ceph-rbd-test", pod_name="ceph-rbd-test", within=cluster.limits.pvc_bound
+    )
     record("volume", summary)
     require_no_findings(findings)
     record(
@@ -37,16 +43,20 @@ def test_a_claim_is_bound_in_time(volume: VolumeLifecycle, record: Record) -> No
     )
 
 
-# Claim: a pod mounts the volume and writes to it.
-# Mode: creates temporary objects.
-# After: F2.enc-i, F2.enc-ii and F2.bound. A failure cannot be accepted.
-@gate("F2.b")
-def test_a_pod_mounts_the_volume_and_writes_to_it(volume: VolumeLifecycle, record: Record) -> None:
+@gate(
+    "F2.b",
+    after=["F2.enc-i", "F2.enc-ii", "F2.bound"],
+    claim="a pod mounts the volume and writes to it",
+)
+def test_a_pod_mounts_the_volume_and_writes_to_it(
+    volume: VolumeLifecycle, cluster: Cluster, record: Record
+) -> None:
     """Runbook F2 (b): inside: date > /mnt/data/marker.txt && cat /mnt/data/marker.txt.
 
     STOP: any acceptance step (b)-(e) failing.
     """
-    require_no_findings(volume.write_marker())
+    command = f'printf "%s" "$1" > {MARKER} && sync && cat {MARKER}'
+    require_no_findings(volume.write_marker(command=command, ready_within=cluster.limits.pod_ready))
     record(
         "observed",
         "A pod mounted the volume from an RBD device, wrote a marker file, and read the same "
@@ -54,28 +64,37 @@ def test_a_pod_mounts_the_volume_and_writes_to_it(volume: VolumeLifecycle, recor
     )
 
 
-# Claim: a new pod can read the data that the previous pod wrote.
-# Mode: creates temporary objects.
-# After: F2.enc-i, F2.enc-ii and F2.b. A failure cannot be accepted.
-@gate("F2.c")
-def test_the_marker_survives_the_pod(volume: VolumeLifecycle, record: Record) -> None:
+@gate(
+    "F2.c",
+    after=["F2.enc-i", "F2.enc-ii", "F2.b"],
+    claim="a new pod can read the data that the previous pod wrote",
+    label="a volume's data outlives its pod",
+)
+def test_the_marker_survives_the_pod(
+    volume: VolumeLifecycle, cluster: Cluster, record: Record
+) -> None:
     """Runbook F2 (c): delete the pod, run it again: the same marker is still readable.
 
     STOP: any acceptance step (b)-(e) failing.
     """
-    require_no_findings(volume.recreate_pod_and_read())
+    findings = volume.recreate_pod_and_read(
+        pod_name="ceph-rbd-test-again", path=MARKER, ready_within=cluster.limits.pod_ready
+    )
+    require_no_findings(findings)
     record(
         "observed",
         "The first pod was deleted, and a second pod read the same marker from the volume.",
     )
 
 
-# Claim: after the PVC is deleted, its image is gone from the pool and from the pool's trash.
-# Mode: creates temporary objects. What it cannot measure needs --attest.
-# After: F2.enc-i, F2.enc-ii and F2.c. A failure can be accepted.
-@gate("F2.d")
+@gate(
+    "F2.d",
+    after=["F2.enc-i", "F2.enc-ii", "F2.c"],
+    claim="after the PVC is deleted, its image is gone from the pool and from the pool's trash",
+    label="a deleted PVC's RBD image is gone",
+)
 def test_the_image_goes_with_its_claim(
-    volume: VolumeLifecycle, record: Record, statement: Statement
+    volume: VolumeLifecycle, cluster: Cluster, record: Record, statement: Statement
 ) -> None:
     """Runbook F2 (d): delete the PVC; `rbd ls kubernetes` → no csi-vol image for the PVC.
 
@@ -85,7 +104,7 @@ def test_the_image_goes_with_its_claim(
         statement(volume.delete_claim_without_rbd())
         record("observed", "The claim and its volume are gone. The suite did not list the pool.")
         return
-    require_no_findings(volume.delete_claim())
+    require_no_findings(volume.delete_claim(within=cluster.limits.trial_removal))
     record(
         "observed",
         "The pool listed the image while the claim existed. After the claim was deleted, "
@@ -93,10 +112,12 @@ def test_the_image_goes_with_its_claim(
     )
 
 
-# Claim: every error that the CSI driver logged for this volume was followed by a success.
-# Mode: creates temporary objects.
-# After: F2.enc-i, F2.enc-ii, F2.c and F2.d. A failure can be accepted.
-@gate("F2.e")
+@gate(
+    "F2.e",
+    after=["F2.enc-i", "F2.enc-ii", "F2.c", "F2.d"],
+    claim="every error that the CSI driver logged for this volume was followed by a success",
+    label="the CSI driver's logs have no unresolved error",
+)
 def test_the_driver_left_no_error_without_a_success(
     volume: VolumeLifecycle, record: Record
 ) -> None:

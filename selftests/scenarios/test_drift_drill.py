@@ -12,7 +12,6 @@ from rke2_acceptance.cluster.inventory.loader import load_inventory
 from rke2_acceptance.cluster.queries.context import WARNINGS
 from rke2_acceptance.common.findings.verdicts import CheckFailedError, InconclusiveError
 from rke2_acceptance.components.argocd import full_sync
-from rke2_acceptance.components.argocd.drift import DriftDrill
 from rke2_acceptance.components.argocd.inspection import ApplicationInspector
 from rke2_acceptance.drills.locks import DrillLocks
 from rke2_acceptance.lab.model.phase import Phase as LabPhase
@@ -21,6 +20,7 @@ from rke2_acceptance.lab.server import LabSettings
 from rke2_acceptance.procedures.gates import Phase
 from rke2_acceptance.records.applylog.record import REFUSED_FACT
 from selftests.drills.refusals.harness import Hosts, with_limits
+from selftests.drills.runbook_drills import build_drift
 from selftests.in_process_client import InProcessClient
 from selftests.operations.health.harness import serve_lab
 from selftests.passed import pass_all_before, pass_also
@@ -52,7 +52,7 @@ def serve_drill(directory, name):
             context = replace(
                 hosts.build_context(), client=client, clear_cache=client.clear_cache, locks=locks
             )
-            DriftDrill(context, context.record_fact).run(pytest.fail)
+            build_drift(context, context.record_fact).run(pytest.fail)
             return hosts.facts
 
         try:

@@ -10,7 +10,6 @@ import yaml
 from rke2_acceptance.cluster.queries.requests import HostCommand, HttpResponse, KubeChange
 from rke2_acceptance.common.findings.verdicts import CheckFailedError, InconclusiveError
 from rke2_acceptance.components.argocd.argocd import ArgoCd
-from rke2_acceptance.components.argocd.drift import DriftDrill
 from rke2_acceptance.drills.locks import DrillRefusedError, StopRequestedError
 from rke2_acceptance.drills.recovery import UndoFailedError
 from selftests.components.argocd.test_application import CLOCK, application
@@ -18,6 +17,7 @@ from selftests.components.argocd.test_drift import BEFORE, OUT_OF_SYNC, UNCHANGE
 from selftests.components.joined import not_found_response
 from selftests.components.world import AT, Reply, build_result
 from selftests.drills.refusals.harness import PASSING_CHECKS, Hosts, raising
+from selftests.drills.runbook_drills import build_drift
 
 EDIT = "set it to 'gra\\n'"
 REVERT = "set it to 'gra'"
@@ -85,7 +85,7 @@ def hosts(monkeypatch):
 
 
 def run_drift_drill(hosts):
-    DriftDrill(hosts.build_context(), lambda _name, _value: None).run(raising(DeferredError))
+    build_drift(hosts.build_context(), lambda _name, _value: None).run(raising(DeferredError))
 
 
 def test_an_edit_that_argo_cd_heals_is_not_reverted(hosts):
@@ -146,5 +146,5 @@ def test_a_config_map_that_is_not_restored_sets_the_latch(hosts, data):
 def test_nothing_is_edited_while_a_restore_is_open(hosts):
     checks = replace(PASSING_CHECKS, check_no_restore_guard=lambda *_: ("it has a guard",))
     with pytest.raises(DrillRefusedError, match="it has a guard"):
-        DriftDrill(hosts.build_context(checks=checks), Mock()).run(raising(DeferredError))
+        build_drift(hosts.build_context(checks=checks), Mock()).run(raising(DeferredError))
     assert hosts.changes == []

@@ -9,10 +9,10 @@ from machines.argocd import manual
 from rke2_acceptance.cluster.queries.context import WARNINGS
 from rke2_acceptance.common.findings.verdicts import CheckFailedError, InconclusiveError
 from rke2_acceptance.components.argocd.argocd import ArgoCd
-from rke2_acceptance.components.argocd.drift import DriftDrill
 from selftests.components.argocd.test_application import CLOCK, ERROR, LAST_SYNC, application, at
 from selftests.components.argocd.test_drift import HEALING, ROW
 from selftests.drills.refusals.test_drift import EDIT, REVERT, ArgoCdHosts, build_config_map
+from selftests.drills.runbook_drills import build_drift
 
 DRIFT_CHECK = ROW | {"status": "Synced"}
 
@@ -68,7 +68,7 @@ def run_drill(hosts):
             lines.append(line)
 
     context = replace(hosts.build_context(), show_line=show_line)
-    DriftDrill(context, context.record_fact).run(pytest.fail)
+    build_drift(context, context.record_fact).run(pytest.fail)
     return "\n".join(lines)
 
 

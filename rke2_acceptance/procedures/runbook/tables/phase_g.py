@@ -15,7 +15,6 @@ GATES: tuple[Gate, ...] = (
     Gate(
         id="G.1",
         phase=Phase.G,
-        title="the seven pods of Argo CD are Running and Ready",
         section=f"{_SECTION}, steps 7-12",
         stop="pods not all Running: `kubectl -n argocd describe pod …`; re-apply the pinned "
         "manifest in its split form only",
@@ -32,7 +31,6 @@ GATES: tuple[Gate, ...] = (
     Gate(
         id="G.2",
         phase=Phase.G,
-        title="the Argo CD client and server have the pinned version",
         section=f"{_SECTION}, steps 7-12",
         stop="expect v3.4.8 of client and server; install the pinned one, upgrade nothing here",
         queries=("argocd_cli.version",),
@@ -46,12 +44,7 @@ GATES: tuple[Gate, ...] = (
     ),
     Gate(
         id="G.3",
-        short_title="Secrets were encrypted before Argo CD's credential",
         phase=Phase.G,
-        title=(
-            "Secrets are encrypted at rest on every server, verified before the "
-            "repository credential was created"
-        ),
         section=f"{_SECTION}, encryption gate, step 1; 0. Preconditions, item 8, check (i)",
         stop="check (i) fails: STOP before any credential material enters the cluster",
         queries=("encryption.cluster_status",),
@@ -67,7 +60,6 @@ GATES: tuple[Gate, ...] = (
     Gate(
         id="G.4",
         phase=Phase.G,
-        title="etcd stores the repository credential encrypted",
         section=f"{_SECTION}, encryption gate, step 3; 0. Preconditions, item 8, check (ii)",
         stop="plaintext: CLEANUP STOP: delete the Secret, unset ARGOCD_REPO_TOKEN, revoke the "
         "token on GitHub; make no new one until the fault is found, fixed and measured again",
@@ -87,12 +79,9 @@ GATES: tuple[Gate, ...] = (
     ),
     Gate(
         id="G.5",
-        short_title="Argo CD reaches the repository",
         phase=Phase.G,
-        title="Argo CD reaches the repository with the labelled Secret, after a hard refresh",
         section=f"{_SECTION}, repository credential, step 17",
         stop="argocd repo list not Successful: do not proceed to the root Application",
-        depends_on=("G.4",),
         deviation=(
             "`repo list` has no CONNECTION STATUS column and caches its result for an hour, so "
             f"it is run with JSON output and --refresh hard; {_PORT_FORWARD_DEVIATION}"
@@ -109,9 +98,7 @@ GATES: tuple[Gate, ...] = (
     ),
     Gate(
         id="G.6",
-        short_title="the root Application is Synced and Healthy",
         phase=Phase.G,
-        title="the root Application is Synced and Healthy, and has the reviewed settings",
         section=f"{_SECTION}, first app sync, steps 18-19",
         stop="root app not Synced+Healthy after `argocd app wait`: look at its conditions",
         queries=("argocd.application",),
@@ -127,9 +114,7 @@ GATES: tuple[Gate, ...] = (
     ),
     Gate(
         id="G.7",
-        short_title="the root Application's sync succeeded",
         phase=Phase.G,
-        title="a sync of the root Application has Succeeded",
         section=f"{_SECTION}, first app sync, steps 18-19",
         stop="the sync did not succeed: read its message, correct Git, never the cluster",
         queries=("argocd.application",),
@@ -143,9 +128,7 @@ GATES: tuple[Gate, ...] = (
     ),
     Gate(
         id="G.8",
-        short_title="the root Application's namespace is Active",
         phase=Phase.G,
-        title="the namespace that the sync creates is Active",
         section=f"{_SECTION}, first app sync, steps 18-19",
         stop="no namespace: the sync did not run with CreateNamespace=true",
         reads="from the Kubernetes API: the namespace that the sync creates",
@@ -155,9 +138,7 @@ GATES: tuple[Gate, ...] = (
     ),
     Gate(
         id="G.9",
-        short_title="Argo CD detects drift and heals it",
         phase=Phase.G,
-        title="a manual change to an object that Git manages is detected as drift and healed",
         section=f"{_SECTION}, drift check",
         stop="drift is not seen or not healed: Git is not the desired state; correct it by a Git "
         "revert",
@@ -165,7 +146,6 @@ GATES: tuple[Gate, ...] = (
         impact="refreshes an Application, which deploys any new commit, and edits its ConfigMap",
         needs_authorization=True,
         deferrable=True,
-        depends_on=("G.4", "G.6", "G.7"),
         deviation=(
             "the runbook watches the root Application, whose selfHeal setting G.6 only reads; the "
             "gate watches the Application of the ConfigMap drift-check instead, because any heal "
@@ -183,12 +163,7 @@ GATES: tuple[Gate, ...] = (
     ),
     Gate(
         id="G.10",
-        short_title="Argo CD's manifest is the pinned one",
         phase=Phase.G,
-        title=(
-            "Argo CD's manifest has the recorded SHA-256, and splits into one large CRD and 58 "
-            "other documents"
-        ),
         section=f"{_SECTION}, install, steps 1-6",
         stop="another manifest than the reviewed one: apply nothing from this checkout",
         queries=("argocd_manifest.pinned", "checkouts.bastion_checkout"),

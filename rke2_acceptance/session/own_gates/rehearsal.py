@@ -152,13 +152,18 @@ class _Gaps:
 @contextmanager
 def _collect_unsimulated(config: pytest.Config, gaps: _Gaps) -> Iterator[None]:
     """Add each command in the block that the lab has marked in its log."""
-    log = config.stash[RUN].drills.lab_log
+    run = config.stash[RUN]
+    log = run.drills.lab_log
     start = log.size
+    # A built-in gate asks for what may be absent, such as Cilium before phase E, on purpose.
+    is_built_in = run.current is not None and not run.current.gate.is_user_code
     try:
         with collect_missing_kinds(gaps.findings):
             yield
     finally:
         for entry in log.read_entries(start):
+            if is_built_in and "unknown" not in entry:
+                continue
             if "absent" in entry and is_question(entry):
                 gaps.questions[describe_unsimulated(entry)] = entry["absent"]
             elif "absent" in entry or "unknown" in entry:

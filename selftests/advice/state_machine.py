@@ -32,7 +32,7 @@ from rke2_acceptance.records.standing import advice
 from rke2_acceptance.records.standing.approvals import serialize_standing
 from rke2_acceptance.records.standing.decision import compute_standing
 from rke2_acceptance.records.standing.remaining import list_remaining_steps
-from selftests.advice import restores, rolls
+from selftests.advice import restores, rolls, signed_page
 from selftests.advice.commands import Command, commands_in
 from selftests.advice.simulation import ALL_WORKERS, START, Session, World
 
@@ -410,8 +410,8 @@ class StateMachine:
         for state, claim, mark in done:
             assert (state == "met") is mark.startswith(("measured", "stated")), f"{claim} is {mark}"
 
-        self._assert_rows_have_seen_changes(standing)
-        self._assert_approval_is_shown(standing, screen, done_text)
+        signed_page.assert_rows_have_seen_changes(self.world, standing)
+        signed_page.assert_approval_is_shown(self.world, standing, screen, done_text)
 
         statuses = standing.statuses
         reasons = {
@@ -427,38 +427,6 @@ class StateMachine:
         notes = [line.fields for line in ledger.lines if line.kind is LineKind.NOTE]
         texts = [note["text"] for note in notes if "row" not in note]
         assert all(text in screen for text in texts[-1:]), "the latest note is missing"
-
-    def _assert_rows_have_seen_changes(self, standing):
-        """Assert that no met row rests on a reading from before an upgrade or a replacement."""
-        met = (item for item in standing.progress.items if item.state is CriterionState.MET)
-        for proof in (proof for item in met for proof in item.evidence):
-            gate, record = get_gate(proof.gate), proof.record
-            if gate.drill or gate.creates or record.verdict is not Verdict.PASS:
-                continue
-            assert gate.phase is not Phase.C or record.seq > self.world.upgraded, (
-                f"a row rests on {proof.key} from before the upgrade"
-            )
-            for name, seq in self.world.replaced.items():
-                is_server = self.world.cluster.node(name) in self.world.cluster.control_planes
-                phases = {Phase.B, Phase.C} if is_server else {Phase.D}
-                has_read_it = gate.phase in phases or (gate.covered_role and not is_server)
-                assert not (has_read_it and record.node in {None, name} and record.seq < seq), (
-                    f"a row rests on {proof.key} from before the replacement of {name}"
-                )
-
-    def _assert_approval_is_shown(self, standing, screen, done_text):
-        """Assert that the page and `log dod` have the approval, and which rows have changed."""
-        signature = html.unescape(screen.partition('class="signature"')[2])
-        done_text = " ".join(done_text.partition("\n\n")[2].split())
-        for words in ("approved by lead", "changed since:", "another cluster runs here now"):
-            in_dod = words in done_text.lower().partition("rows met")[0]
-            assert (words in signature.lower()) is in_dod, f"only one view says: {words}"
-        if self.world.approved is None:
-            assert "Lead" not in signature or "another cluster" in signature, "an approval counts"
-            return
-        for row in standing.rows:
-            has_changed = row.label != self.world.approved[row.claim]
-            assert (f'changed since: "{row.claim}"' in done_text) is has_changed, row.claim
 
     def assert_views_agree(self):
         """Compare the console, `status`, `log dod` and the page, with and without a checkpoint."""

@@ -167,7 +167,8 @@ H17.crash-loop:
     It fails if the container is in CrashLoopBackOff, or has restarted more than {pod_restarts}
     times and has just crashed again. It also fails for a Ready container with that many restarts
     whose last run lasted under 10 minutes, unless a reboot, a drill, a roll or a restore ended that
-    run. At most one restart counts for each 5 seconds of the kubelet's last pause. That becomes a
+    run. At most one restart counts for each 5 seconds of the kubelet's last pause, unless a
+    liveness probe may have ended a run of 5 minutes or more. The failure becomes a
     warning once the container has run twice as long as last time, and for 15 seconds for each
     restart. The card says when that will be. It ends after a run of 10 minutes, or 15 minutes after
     the exit.

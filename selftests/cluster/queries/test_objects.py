@@ -225,6 +225,8 @@ def test_a_toleration_does_not_excuse_a_pod_of_the_platform():
         ("customer-4711", "ReplicaSet", ["", "node-role.kubernetes.io/control-plane"], "FAIL"),
         ("cert-manager", "ReplicaSet", ["node-role.kubernetes.io/control-plane"], "PASS"),
         ("customer-4711", "Job", [""], "PASS"),
+        ("customer-4711", "Cluster", [""], "FAIL"),
+        ("rook-ceph", "Cluster", [""], "PASS"),
         ("tigera-operator", "ReplicaSet", [""], "PASS"),
         ("cattle-monitoring-system", "StatefulSet", [""], "PASS"),
         ("argocd", "ReplicaSet", [""], "PASS"),

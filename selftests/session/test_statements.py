@@ -1,9 +1,12 @@
 """A note or an attestation loses what may be a secret, and keeps what it refers to."""
 
 import sys
+from argparse import Namespace
 
 import pytest
 
+from rke2_acceptance.session.arguments.acceptances import split_acceptances
+from rke2_acceptance.session.arguments.parsing import normalize_name_options
 from rke2_acceptance.session.arguments.statements import mask_statement
 
 
@@ -34,3 +37,12 @@ def test_a_secret_leaves_the_text_and_the_command_line(typed, stored, monkeypatc
 )
 def test_a_reference_is_kept(text):
     assert mask_statement(text) == text
+
+
+def test_the_reason_of_an_acceptance_or_a_cleared_latch_is_masked_too():
+    reason, stored = "logged in with Vb3nRt8kLs2QwE6yHu9C", "logged in with [redacted]"
+    assert split_acceptances([f"next.vip: {reason}"], str) == {"next.vip": stored}
+    names = dict.fromkeys(("operator", "authorize", "release_lock", "lab", "plan"))
+    option = Namespace(clear_latch=f"Ada: {reason}", **names)
+    normalize_name_options(option)
+    assert option.clear_latch == f"Ada: {stored}"

@@ -12,14 +12,16 @@ _MIN_HIDDEN_LENGTH: Final = 24
 _LITERAL: Final = re.compile(r"""(?<![\w'"])b?(?:'(?>[^'\\\n]++|\\.)*+'|"(?>[^"\\\n]++|\\.)*+")""")
 _LENGTH: Final = re.compile(r"<[\d,]+ (?:characters|bytes)>|<a command's result")
 _COMMAND_RESULT: Final = re.compile(r"CommandResult\((?:.*?\b(?:exit_status|rc)=(-?\d+))?.*")
-_NAME: Final = re.compile(r"[\w./:@-]+")
+# Many keys have the form of a UUID.
+_NAME: Final = re.compile(r"(?![\da-fA-F-]+$)[\w./:@-]+")
 _UNITTEST_DIFF: Final = re.compile(r"(?m)^(?:[-+?] |First differing element ).*")
 
 
 def hide_long_values(message: str, error: BaseException) -> str:
     """Return the error's message with lengths in place of the long strings that it shows.
 
-    A name stays if it is in the assertion's own message, or if the error is about a key or a file.
+    A name stays if the assertion's own message has it among other words, or if the error is about
+    a key or a file.
     """
     lines = _COMMAND_RESULT.sub(_describe_result, message).split("\n")
     start = next((at for at, line in enumerate(lines) if line.startswith("assert ")), None)
@@ -31,7 +33,9 @@ def hide_long_values(message: str, error: BaseException) -> str:
     own_message = "\n".join(lines[:start])
     # As in `assert "MODE=prod" in output, output`. Only the message's first line is ever shown.
     for value in filter(None, map(_parse_long_value, _LITERAL.findall(lines[start]))):
-        if isinstance(value, str) and value.strip() and not _NAME.fullmatch(value):
+        if not isinstance(value, str) or not value.strip():
+            continue
+        if not _NAME.fullmatch(value) or own_message.partition("\n")[0] == value:
             for form in (repr(value), value.strip().partition("\n")[0]):
                 own_message = own_message.replace(form, _format_length(value), 1)
     if _LENGTH.fullmatch(own_message.partition("\n")[0]):

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Final
 import pytest
 
 from rke2_acceptance.procedures.model.run_kinds import list_shared_options
-from rke2_acceptance.session.arguments.parsing import clean_option_text, parse_required_text
+from rke2_acceptance.session.arguments.parsing import clean_option_text, parse_masked_text
 from rke2_acceptance.session.rolls.options import parse_marker
 
 if TYPE_CHECKING:
@@ -33,7 +33,7 @@ def split_acceptances(
         require_acceptable(name)
         require_no_withdrawal(name, reason)
         key = f"{name}={subject}" if subject else name
-        accepted[key] = parse_required_text(reason, "--accept")
+        accepted[key] = parse_masked_text(reason, "--accept")
     return accepted
 
 

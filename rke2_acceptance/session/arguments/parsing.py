@@ -59,6 +59,13 @@ def parse_required_text(value: str, option_name: str) -> str:
     return text
 
 
+def parse_masked_text(value: str, option_name: str) -> str:
+    """Return a required text masked like a note, because the log keeps a reason for ever too."""
+    from rke2_acceptance.session.arguments.statements import mask_statement
+
+    return mask_statement(parse_required_text(value, option_name))
+
+
 def require_person_name(text: str, option_name: str, *, has_colon: bool) -> None:
     """Refuse a text that has a reference where a person's name belongs.
 
@@ -88,10 +95,10 @@ def normalize_name_options(option: argparse.Namespace) -> None:
     """
     for name in ("operator", "authorize", "clear_latch", "release_lock"):
         if value := getattr(option, name):
-            text = parse_required_text(value, format_option_name(name))
-            require_person_name(
-                text, format_option_name(name), has_colon=name in {"clear_latch", "release_lock"}
-            )
+            has_reason = name in {"clear_latch", "release_lock"}
+            parse = parse_masked_text if has_reason else parse_required_text
+            text = parse(value, format_option_name(name))
+            require_person_name(text, format_option_name(name), has_colon=has_reason)
             # Validate both parts of `NAME: reason`. The command itself requires that both exist.
             for part in filter(None, text.split(":", 1)):
                 parse_required_text(part, format_option_name(name))

@@ -115,7 +115,7 @@ def _parse_acceptance(value: str) -> tuple[str, str]:
         raise pytest.UsageError("--accept: expected one gate and a reason, as 'GATE: REASON'")
     parsing.parse_gate_ids([name.partition("[")[0]], "--accept")
     parsing.reject_placeholder(reason, "--accept", {"reason"})
-    return name, parsing.parse_required_text(reason, "--accept")
+    return name, parsing.parse_masked_text(reason, "--accept")
 
 
 def _accept(run: Run, record: GateRecord, reason: str) -> Card:

@@ -15,7 +15,7 @@ from rke2_acceptance.operations.restore.context import RestoreRequest
 from rke2_acceptance.operations.restore.risks import RISKS_BY_STEP, RISKS_OF_ONE_NODE
 from rke2_acceptance.procedures.rolls.version import Rke2Version
 from rke2_acceptance.session.arguments.acceptances import require_no_withdrawal
-from rke2_acceptance.session.arguments.parsing import clean_option_text, parse_required_text
+from rke2_acceptance.session.arguments.parsing import clean_option_text, parse_masked_text
 from rke2_acceptance.session.changes.drills import parse_window_seconds
 from rke2_acceptance.session.restore.options import OPTIONS_BY_STEP
 from rke2_acceptance.session.restore.procedure import STEPS
@@ -92,7 +92,7 @@ def _parse_statements(option: str, values: list[str]) -> dict[str, str]:
         name, _, reason = map(str.strip, clean_option_text(value, option).partition(":"))
         if not name or reason in {"", "REASON", "HOW"}:
             raise pytest.UsageError(f'{option}: expected "{name or "NAME"}: your own reason"')
-        statements[name] = parse_required_text(reason, option)
+        statements[name] = parse_masked_text(reason, option)
     return statements
 
 

@@ -22,7 +22,7 @@ from rke2_acceptance.common.workstation.installation import COMMAND_NAME, ROLL_T
 from rke2_acceptance.procedures.rolls.events import MAINTENANCE_KINDS, PARALLEL_KINDS, RollKind
 from rke2_acceptance.procedures.rolls.version import Rke2Version
 from rke2_acceptance.records.standing.commands import parse_target_options
-from rke2_acceptance.session.arguments.parsing import clean_option_text, parse_required_text
+from rke2_acceptance.session.arguments.parsing import clean_option_text, parse_masked_text
 from rke2_acceptance.session.rolls.options import (
     GATE_OPTIONS,
     list_actions_of_option,
@@ -116,7 +116,7 @@ def parse_request(config: pytest.Config, command: str, action: str) -> RollReque
         tuple(dict.fromkeys(given.get("--node", ()))),
         drains="--drain" in given or kind == RollKind.REPLACE,
         acceptances=tuple(given.get("--accept", ())),
-        reason="" if reason is None else parse_required_text(reason, "--reason"),
+        reason="" if reason is None else parse_masked_text(reason, "--reason"),
         options=options,
         skips=dict(map(_parse_skip, given.get("--skip", ()))),
     )
@@ -129,7 +129,7 @@ def _parse_skip(value: str) -> tuple[str, str]:
     if not colon or len(name.split()) != 1:
         shown = sanitize(text, MAX_ARGUMENT_LENGTH)
         raise pytest.UsageError(f'--skip="{shown}": expected "NODE: reason", for one node')
-    return name.strip(), parse_required_text(reason, "--skip")
+    return name.strip(), parse_masked_text(reason, "--skip")
 
 
 def _check_selection(config: pytest.Config, action: str) -> Iterator[str]:

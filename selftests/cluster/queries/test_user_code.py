@@ -16,6 +16,7 @@ from selftests.components.world import wetopi
 
 KEY = "Tq7vLx2Kd9WmZ4pRb8"
 WORDS = "plum-tree-garden-at-night"
+UUID = "bb3e1d43-dd92-4c14-83ff-d10236ee21b1"
 SETTINGS = f"PW={WORDS}\nMODE=prod"
 
 
@@ -75,6 +76,8 @@ def test_an_error_has_the_program_and_a_masked_reason():
             f"{WORDS} is down\nassert '{WORDS}' in []",
             f"{WORDS} is down\nassert <25 characters> in []",
         ),
+        (f"{WORDS}\nassert '{WORDS}' == 'a'", "assert <25 characters> == 'a'"),
+        (f"got {UUID}\nassert '{UUID}' in []", "got <36 characters>\nassert <36 characters> in []"),
         (f"'{WORDS}' != 'a'\n- {WORDS}", "<25 characters> != 'a'\n"),
         (
             "CommandResult(backend=<a>, exit_status=3, command=b'plum')\nassert False",

@@ -55,9 +55,9 @@ be accepted too.
 - An upgrade may change the version, and a replaced host has gates of its own for its first start.
 - `restore` compares the version with its snapshot, and corrects the servers' tokens itself.
 
-The gates C.1, C.2 and P1 also test the ports between the servers, and fail for any that is blocked. \
-Health fails with [`H35.port-blocked`](findings.md#h35-api-servers), which also stops the `before` \
-of a roll or a replacement.
+The gates C.1, C.2 and P1 also test the ports between the servers, and fail for any that is \
+blocked. Health fails with [`H35.port-blocked`](findings.md#h35-api-servers), which also stops the \
+`before` of a roll or a replacement.
 
 If a drill cannot measure an obstacle, it goes on with a note. The first two rows are exceptions: \
 only a plain drill goes on without their answer.

@@ -83,6 +83,7 @@ def add_pod(hosts, name, node=REBOOTED, kind="ReplicaSet", phase="Running"):
     pod = pod_object(name, node, {})
     owner = {"kind": kind, "name": "web", "uid": "web", "controller": True}
     pod["metadata"]["ownerReferences"] = [owner] if kind else []
+    pod["metadata"]["namespace"] = "shop"
     pod["status"]["phase"] = phase
     hosts.kubernetes.pods.append(pod)
     return pod
@@ -103,7 +104,7 @@ def add_pod(hosts, name, node=REBOOTED, kind="ReplicaSet", phase="Running"):
         ("", None, None, True),
     ],
 )
-def test_a_pod_that_is_neither_back_nor_replaced_gets_a_warning(
+def test_a_tenants_pod_that_is_neither_back_nor_replaced_gets_a_warning(
     hosts, kind, phase_after, replacement, warns
 ):
     pod = add_pod(hosts, "web-1", kind=kind)
@@ -119,7 +120,7 @@ def test_a_pod_that_is_neither_back_nor_replaced_gets_a_warning(
 
     hosts.effects["log reboot: done"] = change_pods
     run_drill(hosts, build_reboot)
-    assert ["kube-system/web-1" in text for text in hosts.facts.get(WARNINGS, [])] == [True] * warns
+    assert ["shop/web-1" in text for text in hosts.facts.get(WARNINGS, [])] == [True] * warns
 
 
 def test_a_pod_that_was_not_ready_before_the_reboot_gets_no_warning(hosts):

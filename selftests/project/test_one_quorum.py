@@ -18,7 +18,7 @@ OTHER_OPERANDS = {
     *("run.cluster.limits.authorization_window", "backoff", "_EXIT_SECONDS"),
     *("size", "size.lines", "_COLUMNS", "get_terminal_width()", "MAX_EVIDENCE_LENGTH"),
     *("_MAX_COMMAND_LENGTH", "-_MAX_COMMAND_LENGTH", "len(stdout_parts)", "len(stderr_parts)"),
-    *("counts[location]", "node_count", "smallest", "len(paths)", "-share", "_FREE_LINES"),
+    *("counts[location]", "node_count", "smallest", "len(paths)", "-share", "free_lines + 1"),
 }
 
 

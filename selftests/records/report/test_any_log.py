@@ -187,8 +187,10 @@ def test_invalid_date_is_a_broken_log_and_not_a_traceback(tmp_path, capsys, at):
     ],
 )
 def test_deeply_nested_fields_are_displayed(tmp_path, capsys, kind, fields):
-    for code, _out, err in run_every_command(write_log(tmp_path, [(kind, fields)]), capsys):
-        assert (code, err) == (0, "")
+    results = run_every_command(write_log(tmp_path, [(kind, fields)]), capsys)
+    for command, (code, _out, err) in zip(COMMANDS, results, strict=True):
+        # The work in this log is not complete.
+        assert (code, err) == (int(command[0] == "dod"), "")
 
 
 @pytest.mark.parametrize("depth", [70, 300, 900])

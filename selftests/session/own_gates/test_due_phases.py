@@ -33,7 +33,7 @@ def test_only_the_teams_phases_are_due(repository):
     assert builder.log.build_graph().recheck_step.value == "own"
 
     status = format_status(decide(builder, "own.1"))
-    assert "done  phase own\nnothing remains: every gate of your runbook is done; last" in status
+    assert "done  phase own\nnothing remains: every gate of your runbook is done; oldest" in status
 
 
 def test_a_built_in_phase_is_due_if_the_teams_phase_waits_for_it(repository):

@@ -36,17 +36,20 @@ node would return. A warning is printed before its command is sent.
 {table}
 - A drain is checked only for Longhorn and the other agents. Its target is the node that its \
 command names. W-1 and W-2 have their own rules about the other agents.
+- A stop of keepalived is checked only for the VIP, in a `CommandDrill` and in a plain drill. A \
+start in the same command or from a timer does not excuse it. `systemctl restart` is not checked.
 - A restart in `undo_command` is checked before the fault, and only for etcd's other members and \
 the node's next start. The undo itself never waits.
 - A plain drill is a test of yours that sends its own commands. It may stop all servers on \
 purpose, so it is refused for etcd's quorum only if another member was down before it began. For \
 example, it may not stop cp1 while cp3 has failed. Apart from the killall script, the other \
-obstacles refuse only its first stop or drain of each working node. The VIP also refuses a stop of \
-keepalived. In its teardown, only the killall script and the datastore refuse, unless the node's \
+obstacles refuse only its first stop or drain of each working node. \
+In its teardown, only the killall script and the datastore refuse, unless the node's \
 stop was refused before.
 - What a plain drill has caused itself only warns. For example, it may drain every agent in turn, \
-or stop keepalived on every server. The API and the VIP do not refuse it once it has taken a \
-server down, and the volumes do not once it has stopped or drained a node. It may also cause an \
+or stop keepalived on every server. The API and the VIP do not refuse it once it has taken down a \
+server that could have taken over, or has stopped all other servers. The volumes do not once it \
+has stopped or drained a node. It may also cause an \
 outage of a small cluster, change RKE2's version or reboot a jump host, which can be its purpose.
 - A blocked port 9345 only warns while each node reaches that of another server, which stays up. \
 A member of etcd that no longer votes only gets warnings about ports, so that it can be repaired.

@@ -35,6 +35,13 @@ class DisruptionKind(Enum):
     RESTART_IN_UNDO = auto()
     """The fault leaves RKE2 running, but its undo restarts it."""
     REBOOT_IN_UNDO = auto()
+    STOP_KEEPALIVED = auto()
+    """RKE2 keeps running, but the server can no longer hold the VIP."""
+
+    @property
+    def stops_rke2(self) -> bool:
+        """Return whether RKE2 stops, and so has to start again."""
+        return self not in {DisruptionKind.DRAIN, DisruptionKind.STOP_KEEPALIVED}
 
     @property
     def is_in_undo(self) -> bool:

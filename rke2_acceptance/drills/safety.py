@@ -45,8 +45,16 @@ def refuse_if(reason: str | None, hint: Hint = NO_HINT) -> None:
 def find_disruption_kinds(command: str, node: Node) -> list[DisruptionKind]:
     """Return the ways in which a command on this node takes a node down."""
     effects = list_effects(command, [get_rke2_unit_name(node)])
-    kinds = (DISRUPTION_KINDS[effect] for effect in effects if effect in DISRUPTION_KINDS)
-    return list(dict.fromkeys(kinds))
+    return list_disruption_kinds(effects)
+
+
+def list_disruption_kinds(effects: Collection[CommandEffect]) -> list[DisruptionKind]:
+    """Return the disruptions that must be measured before a command with these effects is sent."""
+    kinds = list(dict.fromkeys(filter(None, map(DISRUPTION_KINDS.get, effects))))
+    # The questions about a stop of RKE2 include the one about the VIP.
+    if CommandEffect.STOP_KEEPALIVED in effects and not any(kind.stops_rke2 for kind in kinds):
+        kinds.append(DisruptionKind.STOP_KEEPALIVED)
+    return kinds
 
 
 def find_disruptions(
@@ -68,8 +76,10 @@ def find_undo_disruptions(
     undo: Undo, fault: Sequence[tuple[Node, DisruptionKind]]
 ) -> list[tuple[Node, DisruptionKind]]:
     """Return how the undo takes its node down, unless the checks for the fault cover that."""
-    undo_kinds = set(find_disruption_kinds(undo.command, undo.node)) - {DisruptionKind.DRAIN}
-    fault_kinds = {kind for node, kind in fault if node == undo.node} - {DisruptionKind.DRAIN}
+    undo_kinds = {
+        kind for kind in find_disruption_kinds(undo.command, undo.node) if kind.stops_rke2
+    }
+    fault_kinds = {kind for node, kind in fault if node == undo.node and kind.stops_rke2}
     if DisruptionKind.REBOOT in undo_kinds - fault_kinds:
         return [(undo.node, DisruptionKind.REBOOT_IN_UNDO)]
     if undo_kinds and not fault_kinds:
@@ -90,7 +100,10 @@ def require_safe_disruptions(
         is_covered = kind is DisruptionKind.STOP and (node, DisruptionKind.KILLALL) in planned
         if is_covered or (node, kind) in already_measured:
             continue
-        is_stopped_by_fault = kind is not DisruptionKind.DRAIN and not kind.is_in_undo
+        # The built-in failover has already required a standby in its health check.
+        if kind is DisruptionKind.STOP_KEEPALIVED and not context.has_custom_drill:
+            continue
+        is_stopped_by_fault = kind.stops_rke2 and not kind.is_in_undo
         # A plan's placeholder is not in the inventory, and is only chosen in the real run.
         if node in cluster.control_planes and is_stopped_by_fault:
             refuse_if(find_reason_not_to_stop(node, cluster))

@@ -2,14 +2,17 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING
 
 from rke2_acceptance.cluster.queries.findings import Finding
 from rke2_acceptance.cluster.queries.host.units import Units, format_unit_hint
 from rke2_acceptance.cluster.queries.kube import objects
-from rke2_acceptance.cluster.queries.kube.nodes import RegisteredNode, parse_nodes
+from rke2_acceptance.cluster.queries.kube.nodes import (
+    RegisteredNode,
+    build_node_list_request,
+    parse_nodes,
+)
 from rke2_acceptance.cluster.queries.query import Observer, Query, or_unknown, query, run_queries
-from rke2_acceptance.cluster.queries.requests import KubeGet
 from rke2_acceptance.cluster.queries.results import Unknown, require_known
 from rke2_acceptance.cluster.queries.subjects import Kind, Subject
 from rke2_acceptance.components.control_plane.health import check_own_api_ready
@@ -27,9 +30,6 @@ if TYPE_CHECKING:
 
     from rke2_acceptance.cluster.inventory.cluster import Node
     from rke2_acceptance.cluster.queries.findings import Findings
-
-_CORDON: Final = "node.kubernetes.io/unschedulable"
-"""The taint that Kubernetes adds to a cordoned node."""
 
 
 class Servers(Observer):
@@ -52,12 +52,12 @@ class Servers(Observer):
         return {node: NodeState({**states[node].parts, **reported[node.name]}) for node in states}
 
     @query
-    def cordoned_nodes(self) -> Query[dict[str, str] | Unknown]:
-        """Return the time of each cordon by its node's name. It is empty if the API has none."""
+    def registered_nodes(self) -> Query[dict[str, RegisteredNode] | Unknown]:
+        """Return the Node objects by name, as a server whose API is ready has them."""
         states = yield self.service_states.subquery(())
         server = self._choose_api_server(states)
-        times: dict[str, str] | Unknown = yield or_unknown(self._query_cordoned(server))
-        return times
+        nodes: dict[str, RegisteredNode] | Unknown = yield or_unknown(self._query_nodes(server))
+        return nodes
 
     @query
     def votes(self) -> Query[dict[str, bool]]:
@@ -78,17 +78,12 @@ class Servers(Observer):
         ready = (node for node in states if API_SERVER in states[node].healthy_parts)
         return next(ready, self.cluster.api_servers[0])
 
-    def _query_cordoned(self, server: Node) -> Query[dict[str, str]]:
-        """Ask one server's API for the cordoned nodes only, because a cluster may have many."""
-        path = f"{RegisteredNode.path}?fieldSelector=spec.unschedulable%3Dtrue"
-        request = KubeGet(path, self.cluster.limits.kubectl)
-        result = yield read_api_on_server(self.cluster, server, request)
-        return {
-            node.name: next(
-                (taint.time_added or "" for taint in node.spec.taints if taint.key == _CORDON), ""
-            )
-            for node in objects.parse_response(result, parse_nodes).nodes
-        }
+    def _query_nodes(self, server: Node) -> Query[dict[str, RegisteredNode]]:
+        """Ask one server's API for all nodes, because no field selector finds a taint."""
+        result = yield read_api_on_server(
+            self.cluster, server, build_node_list_request(self.cluster)
+        )
+        return {node.name: node for node in objects.parse_response(result, parse_nodes).nodes}
 
     def _query_services(self, node: Node) -> Query[NodeState]:
         """Query all services of one node at once."""

@@ -4,13 +4,14 @@ from __future__ import annotations
 
 from dataclasses import dataclass, field
 from itertools import chain
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Final
 
 from rke2_acceptance.cluster.queries.findings import Finding, Level, format_findings, get_level
+from rke2_acceptance.components.vip.keepalived import Keepalived
 from rke2_acceptance.drills.disruptive_commands import CommandEffect
 from rke2_acceptance.drills.health import DisruptionKind
 from rke2_acceptance.drills.locks import DrillRefusedError
-from rke2_acceptance.drills.safety import DISRUPTION_KINDS
+from rke2_acceptance.drills.safety import list_disruption_kinds
 from rke2_acceptance.operations.disruption.assessment import Assessment, assess
 from rke2_acceptance.operations.disruption.model import Disruption, Question
 from rke2_acceptance.operations.disruption.policy import POLICIES, Caller
@@ -21,6 +22,11 @@ if TYPE_CHECKING:
     from rke2_acceptance.cluster.inventory.cluster import Cluster, Node
     from rke2_acceptance.cluster.queries.findings import Findings
     from rke2_acceptance.cluster.transport.remote_client import RemoteClient
+
+_ACTIONS: Final = {
+    DisruptionKind.DRAIN: "drains",
+    DisruptionKind.STOP_KEEPALIVED: "stops keepalived on",
+}
 
 
 @dataclass
@@ -51,23 +57,23 @@ class ObstacleCheck:
     ) -> None:
         """Raise `DrillRefusedError` for an obstacle among the binding questions. Warn of others."""
         questions = [Question.KILLALL, Question.MOUNTS, *binding] if may_be_undo else list(Question)
-        kinds = dict.fromkeys(filter(None, map(DISRUPTION_KINDS.get, effects)))
+        kinds = list_disruption_kinds(effects)
         for kind in kinds:
+            if kind is DisruptionKind.STOP_KEEPALIVED and Question.VIP not in binding:
+                continue
             assessment = self._assess(node, kind, questions)
             assessment.refusals.update(self._list_hidden_by_cordon(node))
-            action = "drains" if kind is DisruptionKind.DRAIN else "stops"
+            action = _ACTIONS.get(kind, "stops")
             self._respond(node, assessment, binding, f"{action} {node.name}")
-        if kinds:
-            return
-        is_restart = CommandEffect.START_KEEPALIVED in effects
-        if CommandEffect.STOP_KEEPALIVED in effects and Question.VIP in binding and not is_restart:
-            assessment = self._assess(node, DisruptionKind.STOP, [Question.VIP])
-            self._respond(node, assessment, binding, f"stops keepalived on {node.name}")
-        if CommandEffect.CORDON in effects and Question.LAST_AGENT in binding:
+        if not kinds and CommandEffect.CORDON in effects and Question.LAST_AGENT in binding:
             questions = [Question.OTHER_AGENTS, Question.LAST_AGENT]
             assessment = self._assess(node, DisruptionKind.DRAIN, questions)
             if assessment.refusals:
                 self._before_cordon[node] = assessment
+
+    def is_in_fault(self, node: Node) -> bool:
+        """Return whether the server's keepalived is in FAULT, and so is no standby."""
+        return Keepalived(self.cluster, self.client).is_in_fault.refresh(node)
 
     def _list_hidden_by_cordon(self, node: Node) -> dict[Question, Findings]:
         """Return the obstacle of a node that was the last agent until the test cordoned it."""

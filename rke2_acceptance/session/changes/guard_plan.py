@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from rke2_acceptance.cluster.inventory.parts import Part
 from rke2_acceptance.cluster.queries.host.machine import Machines
 from rke2_acceptance.components.control_plane.servers import Servers
 from rke2_acceptance.drills.safety import DISRUPTION_KINDS
@@ -18,6 +19,7 @@ if TYPE_CHECKING:
 
 def plan_server_reads(cluster: Cluster, client: PlanningClient, nodes: Sequence[Node]) -> None:
     """Plan what `ServerGuard` reads around each test, and before one of these nodes goes down."""
+    from rke2_acceptance.components.vip.keepalived import Keepalived
     from rke2_acceptance.operations.disruption.assessment import assess
     from rke2_acceptance.operations.disruption.model import Disruption
     from rke2_acceptance.operations.disruption.policy import POLICIES, Caller
@@ -32,6 +34,8 @@ def plan_server_reads(cluster: Cluster, client: PlanningClient, nodes: Sequence[
         for node in nodes:
             for kind in dict.fromkeys(DISRUPTION_KINDS.values()):
                 assess(cluster, client, Disruption([node], kind), POLICIES[Caller.PLAIN_DRILL])
+            if cluster.has(Part.KEEPALIVED) and node.runs_api_server:
+                Keepalived(cluster, client).is_in_fault(node)
             Machines(cluster, client).boot_id(node)
     client.add_note("the same is read for any other node that your commands would take down")
     client.add_note("if RKE2's settings name further files, users or sysctls, these are read too")

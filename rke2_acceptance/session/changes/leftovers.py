@@ -1,10 +1,12 @@
-"""Finds the cordons and the stopped keepaliveds that a user's drills have left behind.
+"""Finds the cordons, taints and stopped keepaliveds that a user's drills have left behind.
 
 They are measured before and after each test, so it does not matter how the test caused them.
 """
 
 from __future__ import annotations
 
+import re
+import shlex
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from typing import TYPE_CHECKING, Final, TypeAlias
@@ -17,14 +19,17 @@ from rke2_acceptance.cluster.queries.query import or_unknown, run_queries
 from rke2_acceptance.cluster.queries.results import Unknown
 from rke2_acceptance.common.findings.repairs import Effect
 from rke2_acceptance.common.findings.verdicts import CheckFailedError
+from rke2_acceptance.common.messages.text import sanitize
 from rke2_acceptance.components.control_plane.servers import Servers
 from rke2_acceptance.drills.advice import adapt_advice
+from rke2_acceptance.drills.disruptive_commands import CommandEffect
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Iterator, Mapping
 
     from rke2_acceptance.cluster.inventory.cluster import Cluster, Node
     from rke2_acceptance.cluster.queries.host.units import Unit
+    from rke2_acceptance.cluster.queries.kube.nodes import RegisteredNode
     from rke2_acceptance.cluster.queries.polling import OnWait
     from rke2_acceptance.cluster.queries.requests import Client
     from rke2_acceptance.cluster.transport.remote_client import RemoteClient
@@ -32,29 +37,68 @@ if TYPE_CHECKING:
 # The apply log stores these names.
 CORDON: Final = "cordon"
 KEEPALIVED: Final = "keepalived"
+TAINT: Final = "taint "
+"""It is followed by `KEY:EFFECT`. By itself, it marks a node whose taints are known."""
+
+_LEFTOVER_KINDS: Final = {
+    CommandEffect.CORDON: CORDON,
+    CommandEffect.DRAIN: CORDON,
+    CommandEffect.STOP_KEEPALIVED: KEEPALIVED,
+    CommandEffect.RESTART_KEEPALIVED: KEEPALIVED,
+}
+_CORDON_TAINT: Final = "node.kubernetes.io/unschedulable"
+_AUTOMATIC_TAINT_PATTERN: Final = re.compile(
+    r"node\.kubernetes\.io/(?:not-ready|unreachable|unschedulable|network-unavailable)"
+    r"|node\.kubernetes\.io/\w+-pressure"
+    r"|node\.cloudprovider\.kubernetes\.io/.*|.*cilium\.io/agent-not-ready"
+)
+"""Matches the keys of the taints that Kubernetes and Cilium set and remove themselves."""
+_ADDED_TAINT_PATTERN: Final = re.compile(
+    r"""(?<=[\s'"])([\w./-]+)(?:=[\w.-]*)?(:NoSchedule|:NoExecute)(?!-)"""
+)
+_MAX_TAINT_LENGTH: Final = 330
 
 _LASTING_CORDON: Final = (
     "a cordon that is meant to last is made by hand first: uncordon the node, cordon it again "
     "yourself, and repeat the drill"
 )
+_LASTING_TAINT: Final = (
+    "a taint that is meant to last is set by hand first: remove it, confirm that with "
+    "--clear-latch, set it again yourself, and repeat the drill"
+)
 
 Leftover: TypeAlias = tuple[str, str]
-"""A node's name, and `CORDON` or `KEEPALIVED`."""
+"""A node's name, and `CORDON`, `KEEPALIVED` or a `TAINT`."""
 _State: TypeAlias = "str | Unknown | None"
 """None if the node is in service. Otherwise, the time of its cordon or keepalived's state."""
 
 
 def read_states(cluster: Cluster, client: Client) -> dict[Leftover, _State]:
-    """Return whether each node is cordoned, and whether each server's keepalived runs."""
+    """Return each node's cordon and taints, and whether each server's keepalived runs."""
     servers = cluster.api_servers if cluster.has(Part.KEEPALIVED) else ()
     read_unit = Units(cluster, client).keepalived.subquery
     units = run_queries(client, {node.name: or_unknown(read_unit(node)) for node in servers})
-    cordons = Servers(cluster, client).cordoned_nodes()
-    states: dict[Leftover, _State] = {
-        (node.name, CORDON): cordons if isinstance(cordons, Unknown) else cordons.get(node.name)
-        for node in cluster.nodes
-    }
+    registered = Servers(cluster, client).registered_nodes()
+    states: dict[Leftover, _State] = {}
+    for node in cluster.nodes:
+        states[node.name, CORDON] = registered if isinstance(registered, Unknown) else None
+        if not isinstance(registered, Unknown) and node.name in registered:
+            states |= _list_node_states(registered[node.name])
     return states | {(name, KEEPALIVED): _get_unit_state(unit) for name, unit in units.items()}
+
+
+def _list_node_states(node: RegisteredNode) -> dict[Leftover, _State]:
+    """Return the node's cordon, and each taint with which someone keeps pods off it."""
+    states: dict[Leftover, _State] = {(node.name, TAINT): None}
+    if node.unschedulable:
+        times = (taint.time_added or "" for taint in node.spec.taints if taint.key == _CORDON_TAINT)
+        states[node.name, CORDON] = next(times, "")
+    for taint in node.spec.taints:
+        is_automatic = _AUTOMATIC_TAINT_PATTERN.fullmatch(taint.key)
+        if taint.effect in {"NoSchedule", "NoExecute"} and not is_automatic:
+            name = sanitize(f"{taint.key}:{taint.effect}", _MAX_TAINT_LENGTH)
+            states[node.name, TAINT + name] = ""
+    return states
 
 
 def _get_unit_state(unit: Unit | Unknown) -> _State:
@@ -67,8 +111,8 @@ def _get_unit_state(unit: Unit | Unknown) -> _State:
 def check_cordons_undone(
     cluster: Cluster, client: RemoteClient, logged: Mapping[Leftover, str]
 ) -> list[Finding]:
-    """Return a finding for each cordon that the log shows as left behind, and that remains."""
-    cordons = {leftover: since for leftover, since in logged.items() if leftover[1] == CORDON}
+    """Return a finding for each cordon or taint that the log shows as left, and that remains."""
+    cordons = {leftover: since for leftover, since in logged.items() if leftover[1] != KEEPALIVED}
     if not cordons:
         return []
     leftovers = Leftovers(cluster, client, _states=read_states(cluster, client))
@@ -91,6 +135,7 @@ class Leftovers:
     earlier: set[Leftover] = field(default_factory=set)
     _expected: set[Leftover] = field(default_factory=set)
     _states: dict[Leftover, _State] = field(default_factory=dict)
+    _states_before: dict[Leftover, _State] = field(default_factory=dict)
 
     def copy_for_next_drill(self) -> Leftovers:
         """Return the leftovers as the run's next drill inherits them."""
@@ -98,12 +143,12 @@ class Leftovers:
 
     def measure_before_test(self) -> None:
         """Record what is in service, and so must be in service after the test."""
-        self._states = read_states(self.cluster, self.client)
+        self._states = self._states_before = read_states(self.cluster, self.client)
         self._expected = {leftover for leftover, state in self._states.items() if state is None}
         self.remaining = {
             leftover: state
             for leftover, state in self.remaining.items()
-            if leftover not in self._expected
+            if self._get_state(leftover) is not None
         }
         self.earlier.intersection_update(self.remaining)
         self._expected.update(self.remaining)
@@ -111,7 +156,7 @@ class Leftovers:
     def resume(self, logged: Mapping[Leftover, str]) -> None:
         """Expect what an earlier attempt has left behind to be undone, if it still remains."""
         for leftover, since in logged.items():
-            state = self._states.get(leftover)
+            state = self._get_state(leftover)
             if state is None or leftover in self.remaining:
                 continue
             # Someone who has lifted the drill's cordon and has made another means it to last.
@@ -126,11 +171,18 @@ class Leftovers:
         """Return whether the node was in service in this respect before the drills changed it."""
         return (name, kind) in self._expected
 
-    def announce(self, name: str, kind: str) -> None:
+    def announce(self, name: str, effect: CommandEffect) -> None:
         """Count a change that is about to be sent, in case the run is killed before it measures."""
-        if self.was_in_service(name, kind):
+        if (kind := _LEFTOVER_KINDS.get(effect)) and self.was_in_service(name, kind):
             self.remaining.setdefault((name, kind), "")
             self.earlier.discard((name, kind))
+
+    def announce_taints(self, name: str, script: str) -> None:
+        """Count the new taints that a script is about to set, for the same reason."""
+        for key, effect in _ADDED_TAINT_PATTERN.findall(script):
+            leftover = (name, f"{TAINT}{key}{effect}")
+            if (name, TAINT) in self._states_before and leftover not in self._states_before:
+                self.remaining.setdefault(leftover, "")
 
     def list_own_changes(self, kind: str) -> set[str]:
         """Return the names of the nodes that the drills have taken out of service by now."""
@@ -146,15 +198,28 @@ class Leftovers:
         """Measure what remains. A retired server, such as a deleted one, needs no keepalived."""
         self._states = read_states(self.cluster, self.client)
         self._expected -= {(name, KEEPALIVED) for name in retired}
+        # A node that has joined during the test has the taints of its configuration.
+        self._expected |= {
+            (name, kind)
+            for name, kind in self._states.keys() - self._states_before.keys()
+            if kind.startswith(TAINT) and (name, TAINT) in self._states_before
+        }
         self.remaining = {
             leftover: state
             for leftover in sorted(self._expected)
             if isinstance(state := self._get_last_known_state(leftover), str)
         }
 
+    def _get_state(self, leftover: Leftover) -> _State:
+        """Return the latest state. A taint that is not listed is gone, unless no node was read."""
+        name, kind = leftover
+        cordon = self._states.get((name, CORDON))
+        is_unread = kind.startswith(TAINT) and isinstance(cordon, Unknown)
+        return cordon if is_unread else self._states.get(leftover)
+
     def _get_last_known_state(self, leftover: Leftover) -> _State:
         """Return the present state, or the earlier one if the present one is unknown."""
-        state = self._states[leftover]
+        state = self._get_state(leftover)
         return self.remaining.get(leftover) if isinstance(state, Unknown) else state
 
     def to_log_field(self) -> list[dict[str, str]]:
@@ -186,11 +251,13 @@ class Leftovers:
         if has_later_drill:
             excused.update(self.remaining)
         if is_cluster_down:
-            excused.update(key for key, state in self._states.items() if isinstance(state, Unknown))
+            excused.update(
+                key for key in self._expected if isinstance(self._get_state(key), Unknown)
+            )
         limits = self.cluster.limits
 
         def is_settled() -> bool:
-            states = [self._states[leftover] for leftover in self._expected - excused]
+            states = [self._get_state(leftover) for leftover in self._expected - excused]
             return not any(
                 may_return or isinstance(state, Unknown) or state == "activating"
                 for state in states
@@ -223,14 +290,16 @@ class Leftovers:
         """Yield a finding for each leftover, and an UNKNOWN one for each state that is unknown."""
         unknown: dict[str, str] = {}
         checked = sorted(self._expected.difference(excused))
-        cordons = [key for key in checked if key[1] == CORDON and key in self.remaining]
+        last_of_kind = {key[1].partition(" ")[0]: key for key in checked if key in self.remaining}
         for leftover in checked:
             name, kind = leftover
-            if isinstance(state := self._states[leftover], Unknown):
-                question = "a node is cordoned" if kind == CORDON else f"keepalived runs on {name}"
+            if isinstance(state := self._get_state(leftover), Unknown):
+                question = (
+                    f"keepalived runs on {name}" if kind == KEEPALIVED else "a node is cordoned"
+                )
                 unknown[question] = state.reason
             elif state is not None:
-                yield self._describe(leftover, is_last_cordon=leftover in cordons[-1:])
+                yield self._describe(leftover, is_last=leftover in last_of_kind.values())
         for question, reason in unknown.items():
             yield Finding(
                 f"after the drill, it could not be checked whether {question}",
@@ -244,12 +313,15 @@ class Leftovers:
         drill = "an earlier drill" if leftover in self.earlier else "the drill"
         return f"{drill} has left {format_leftover(leftover)}"
 
-    def _describe(self, leftover: Leftover, *, is_last_cordon: bool) -> Finding:
+    def _describe(self, leftover: Leftover, *, is_last: bool) -> Finding:
         """Return the finding about one leftover, with the command that undoes it."""
         name, kind = leftover
-        if kind == CORDON:
-            texts = [f"kubectl uncordon {name}", *([_LASTING_CORDON] if is_last_cordon else [])]
-            steps = [Fix(text, Effect.CHANGES_ETCD) for text in texts]
+        if kind != KEEPALIVED:
+            texts = [f"kubectl uncordon {name}", _LASTING_CORDON]
+            if kind != CORDON:
+                removal = shlex.quote(f"{kind.removeprefix(TAINT)}-")
+                texts = [f"kubectl taint nodes {name} {removal}", _LASTING_TAINT]
+            steps = [Fix(text, Effect.CHANGES_ETCD) for text in (texts if is_last else texts[:1])]
         else:
             start = Fix(f"on {name}: sudo systemctl start --no-block keepalived", Effect.STARTS)
             steps = [adapt_advice(self.cluster, start)]
@@ -270,4 +342,6 @@ def describe_stop(cluster: Cluster, node: Node, *, is_earlier: bool, can_start: 
 def format_leftover(leftover: Leftover) -> str:
     """Return a leftover as the object of `has left`."""
     name, kind = leftover
+    if kind.startswith(TAINT):
+        return f"{name} with the {kind}"
     return f"{name} cordoned" if kind == CORDON else f"keepalived stopped on {name}"

@@ -6,6 +6,7 @@ from rke2_acceptance.cluster.queries.commands import KUBECTL
 from rke2_acceptance.cluster.queries.requests import KubeChange
 from rke2_acceptance.drills.disruptive_commands import list_drained_nodes
 from rke2_acceptance.drills.locks import DrillRefusedError
+from rke2_acceptance.session.changes.leftovers import check_cordons_undone
 from selftests.drills.refusals.harness import runbook_cluster
 from selftests.operations.disruption import ways
 from selftests.operations.disruption.test_every_way import cordon_other_agents, inject
@@ -71,8 +72,9 @@ def test_a_teardown_cannot_repeat_a_refused_stop_while_the_obstacle_remains(lab)
         ways.announce_command(activity, SECOND, ways.STOP)
     assert not activity.may_have_left_changes
     activity.guard.is_in_teardown = True
-    with pytest.raises(DrillRefusedError, match=f"`{ways.RESTART}` was not sent"):
-        ways.announce_command(activity, SECOND, ways.RESTART)
+    with pytest.raises(DrillRefusedError, match="`ourctl …` was not sent") as refusal:
+        ways.announce_command(activity, SECOND, f"ourctl login puffin; {ways.RESTART}")
+    assert "puffin" not in f"{refusal.value}{activity.withheld}"
     assert activity.may_have_left_changes
     lab.on(THIRD, "systemctl start rke2-server")
     lab.pass_time()
@@ -119,6 +121,22 @@ def test_the_only_holder_of_the_vip_goes_only_if_the_drill_has_stopped_the_other
     assert not ways.try_plain_drill("systemctl restart keepalived", lab).refusals
 
 
+@pytest.mark.parametrize("attempt", [ways.try_command_drill, ways.try_plain_drill])
+def test_keepalived_is_stopped_only_with_a_standby_whatever_else_the_command_does(lab, attempt):
+    assert attempt(ways.STOP_KEEPALIVED, lab) == ways.Outcome()
+    inject(f"keepalived-stopped: {FIRST}, keepalived-stopped: {THIRD}", lab)
+    for command in (
+        ways.STOP_KEEPALIVED,
+        f"systemd-run --on-active=60 systemctl start keepalived && {ways.STOP_KEEPALIVED}",
+        f"{ways.STOP_KEEPALIVED}; sleep 60; systemctl start keepalived",
+        f"{ways.DRAIN}; systemctl kill keepalived",
+    ):
+        (refusal,) = attempt(command, lab, accepted={}).refusals
+        assert f"--accept='next.vip={SECOND}: REASON'" in refusal
+    assert not attempt(ways.STOP_KEEPALIVED, lab, accepted={"next.vip": "no users yet"}).refusals
+    assert not attempt("systemctl restart keepalived", lab).refusals
+
+
 def test_an_agent_that_cannot_start_is_restarted_only_once_it_is_down(lab):
     add_settings(lab, AGENT, "node-name: other")
     restart = "systemctl restart rke2-agent"
@@ -140,6 +158,32 @@ def test_volumes_that_the_drills_own_drain_has_degraded_refuse_nothing(lab):
     inject("longhorn-degraded", lab)
     ways.announce_command(activity, AGENT, ways.REBOOT)
     assert "is degraded" in str(ways.try_plain_drill(ways.DRAIN, lab).refusals)
+
+
+def test_a_taint_is_left_behind_only_if_it_is_new_and_someone_keeps_pods_off_with_it(lab):
+    def taint(*taints):
+        lab.on(SECOND, f"{KUBECTL} taint nodes {AGENT} {' '.join(taints)}")
+
+    taint("older=1:NoSchedule")
+    guard = ways.start_plain_drill(lab, ways.Outcome()).guard
+    taint("node.kubernetes.io/disk-pressure:NoSchedule", "node.cilium.io/agent-not-ready:NoExecute")
+    taint("soft=1:PreferNoSchedule", "repair=1:NoSchedule")
+    guard.record_leftovers()
+    assert guard.left_behind == [f"{AGENT} with the taint repair:NoSchedule"]
+    (finding,) = check_cordons_undone(lab.cluster, guard.client, guard.logged_leftovers)
+    assert f"kubectl taint nodes {AGENT} repair:NoSchedule-" in finding
+    taint("repair:NoSchedule-")
+    guard.record_leftovers()
+    assert not guard.left_behind
+
+
+def test_a_taint_is_logged_before_it_is_sent(lab):
+    activity = ways.start_plain_drill(lab, ways.Outcome())
+    ways.announce_command(
+        activity, SECOND, f"kubectl taint node {AGENT} a/b=c:NoSchedule d:NoExecute-"
+    )
+    taints = [key for key in activity.guard.logged_leftovers if key[1] != "cordon"]
+    assert taints == [(AGENT, "taint a/b:NoSchedule")]
 
 
 def test_a_plain_drills_cordon_and_timer_are_known_before_they_are_sent(lab):

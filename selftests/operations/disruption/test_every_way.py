@@ -102,6 +102,7 @@ NOT_APPLICABLE = {
     "b": "no host reboots while the suite needs its connections",
     "d": "a drain stops nothing",
     "g": "other gates of the same caller decide this",
+    "i": "only keepalived stops, and RKE2 keeps running",
     "k": "the suite sends no killall script",
     "m": "nothing goes down, and what is not measured here is measured before a node does",
     "n": "the host is rebuilt, and the gates `next.join-*` check its successor",
@@ -150,6 +151,7 @@ for command, target, with_engine, plain in [
     (ways.KILLALL, SECOND, "bR RRRR RRRRR R RRS ssO", "bR RORR RRRRO R RRS ssO"),
     (ways.REBOOT, SECOND, "Rk RRRR RRRRR R RRS ssk", "Ok RORR RRRRO R RRS ssk"),
     (ways.DRAIN, SECOND, "bk aaaa adddd R ddd LRk", "bk aaaa adddd R ddd LRk"),
+    (ways.STOP_KEEPALIVED, SECOND, "bk iiiR iiiii i iii ssk", "bk iiiR iiiii i iii ssk"),
     (ways.KILLALL, AGENT, "ba aaaa aRRRR R RaS LRO", "ba aaaa aRRRO R RaS LRO"),
 ]:
     WAYS[f"CommandDrill {command} on {target}"] = (

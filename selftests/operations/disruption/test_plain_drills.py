@@ -1,8 +1,11 @@
 """A plain drill is refused only for its first stop of a working server."""
 
+from contextlib import nullcontext
+
 import pytest
 
 from rke2_acceptance.drills.locks import DrillRefusedError
+from rke2_acceptance.session.changes.drill_obstacles import ObstacleCheck
 from selftests.operations.disruption import ways
 from selftests.operations.disruption.test_every_way import inject
 from selftests.operations.restore.harness import FIRST, SECOND, THIRD
@@ -25,6 +28,34 @@ def test_a_server_that_cannot_start_is_refused_after_another_one_but_not_in_tear
     activity = ways.start_plain_drill(lab, ways.Outcome())
     activity.guard.is_in_teardown = True
     ways.announce_command(activity, THIRD, ways.RESTART)
+
+
+@pytest.mark.parametrize(
+    ("fault", "message"), [("keepalived-stopped", "next.vip"), ("api-refused", "is not ready")]
+)
+def test_an_earlier_obstacle_refuses_a_later_server_but_no_total_outage(lab, fault, message):
+    inject(f"{fault}: {FIRST}, {fault}: {THIRD}", lab)
+    activity = ways.start_plain_drill(lab, ways.Outcome())
+    ways.announce_command(activity, THIRD, ways.RESTART)
+    with pytest.raises(DrillRefusedError, match=message):
+        ways.announce_command(activity, SECOND, ways.STOP)
+    activity = ways.start_plain_drill(lab, ways.Outcome())
+    for name in (THIRD, FIRST, SECOND):
+        ways.announce_command(activity, name, ways.STOP)
+
+
+@pytest.mark.parametrize("command", [ways.RESTART, ways.STOP_KEEPALIVED])
+@pytest.mark.parametrize("was_in_fault", [False, True])
+def test_only_a_standby_that_the_drill_has_taken_excuses_the_vip(
+    lab, monkeypatch, command, was_in_fault
+):
+    monkeypatch.setattr(ObstacleCheck, "is_in_fault", lambda *_: was_in_fault)
+    inject(f"keepalived-stopped: {FIRST}", lab)
+    activity = ways.start_plain_drill(lab, ways.Outcome())
+    ways.announce_command(activity, THIRD, command)
+    inject(f"keepalived-stopped: {THIRD}", lab)
+    with pytest.raises(DrillRefusedError, match=r"next\.vip") if was_in_fault else nullcontext():
+        ways.announce_command(activity, SECOND, command)
 
 
 def test_a_blocked_etcd_port_refuses_the_stop_unless_it_is_accepted_or_in_teardown(lab):

@@ -30,6 +30,7 @@ from selftests.operations.rolls.harness import RollLab
 
 STOP = "systemctl stop rke2-server"
 RESTART = "systemctl restart rke2-server"
+STOP_KEEPALIVED = "systemctl stop keepalived"
 KILLALL = "rke2-killall.sh"
 REBOOT = "systemctl reboot"
 DRAIN = f"kubectl drain {AGENT}"

@@ -1,4 +1,4 @@
-"""A drill does not pass while it has left a node cordoned, or keepalived stopped."""
+"""A drill does not pass while it has left a node cordoned or tainted, or keepalived stopped."""
 
 from dataclasses import replace
 from unittest.mock import Mock
@@ -9,13 +9,21 @@ from rke2_acceptance.cluster.queries.results import Unknown
 from rke2_acceptance.common.findings.verdicts import CheckFailedError, InconclusiveError
 from rke2_acceptance.records.applylog.record import LineKind
 from rke2_acceptance.records.applylog.state.awaited_nodes import find_leftovers
-from rke2_acceptance.session.changes.leftovers import CORDON, KEEPALIVED, check_cordons_undone
+from rke2_acceptance.session.changes.leftovers import (
+    CORDON,
+    KEEPALIVED,
+    TAINT,
+    check_cordons_undone,
+)
 from selftests.session.own_gates.test_later_runs import LoggedServers
 from selftests.session.own_gates.test_server_guard import AGENT, FIRST, SECOND
 
 CORDONED = {(AGENT.name, CORDON): "2026-01-01T10:00:00Z"}
 STOPPED = {(FIRST.name, KEEPALIVED): "inactive"}
-each_leftover = pytest.mark.parametrize("leftover", [CORDONED, STOPPED], ids=[CORDON, KEEPALIVED])
+TAINTED = {(AGENT.name, f"{TAINT}repair:NoExecute"): ""}
+each_leftover = pytest.mark.parametrize(
+    "leftover", [CORDONED, STOPPED, TAINTED], ids=[CORDON, KEEPALIVED, "taint"]
+)
 
 
 @pytest.fixture

@@ -42,6 +42,7 @@ class FakeServers:
         monkeypatch.setattr(server_guard, "Servers", lambda *_: self)
         monkeypatch.setattr(server_guard, "Units", lambda *_: Mock(rke2=lambda _node: self.unit))
         keys = [(AGENT.name, leftovers.CORDON), (FIRST.name, leftovers.KEEPALIVED)]
+        keys.append((AGENT.name, leftovers.TAINT))
         monkeypatch.setattr(
             leftovers, "read_states", lambda *_: dict.fromkeys(keys) | self.out_of_service
         )
@@ -101,8 +102,8 @@ def test_a_stop_is_refused_until_the_member_that_was_down_is_repaired(servers, e
 
 @pytest.mark.parametrize(
     ("down", "targets"),
-    [({THIRD}, [THIRD]), ({THIRD}, [THIRD, FIRST]), ({SECOND, THIRD}, [FIRST])],
-    ids=["a repair", "after the first stop", "no quorum to lose"],
+    [({THIRD}, [THIRD]), ({SECOND, THIRD}, [FIRST])],
+    ids=["a repair", "no quorum to lose"],
 )
 def test_other_stops_on_a_degraded_cluster_only_warn(servers, down, targets):
     servers.down = down
@@ -111,6 +112,16 @@ def test_other_stops_on_a_degraded_cluster_only_warn(servers, down, targets):
         servers.send(node, "RESTART")
     servers.guard.wait_for_servers(Mock())
     assert servers.guard.warnings[-1].startswith("rke-cp03 was unhealthy before the drill")
+
+
+def test_a_repair_that_has_failed_does_not_allow_the_next_stop_but_a_total_outage_runs(servers):
+    servers.down = {THIRD}
+    servers.guard.measure_before_test()
+    servers.send(THIRD, "RESTART")
+    with pytest.raises(DrillRefusedError, match="etcd is already down on rke-cp03"):
+        servers.send(FIRST, "RESTART")
+    for node in (THIRD, FIRST, SECOND):
+        servers.send(node, "STOP")
 
 
 def test_a_total_outage_goes_through_every_host_and_a_late_start_is_awaited(servers):

@@ -3,7 +3,7 @@
 import html
 
 from rke2_acceptance.common.findings.verdicts import Verdict
-from rke2_acceptance.procedures.gates import Phase, get_gate
+from rke2_acceptance.procedures.gates import GateScope, Phase, get_gate
 from rke2_acceptance.records.applylog.state.done_progress import CriterionState
 
 
@@ -19,8 +19,8 @@ def assert_rows_have_seen_changes(world, standing):
         )
         for name, seq in world.replaced.items():
             is_server = world.cluster.node(name) in world.cluster.control_planes
-            phases = {Phase.B, Phase.C} if is_server else {Phase.D}
-            has_read_it = gate.phase in phases or (gate.covered_role and not is_server)
+            phases = {Phase.B, Phase.C, Phase.D} if is_server else {Phase.D}
+            has_read_it = gate.phase in phases or gate.covered_role is GateScope.WORKER
             assert not (has_read_it and record.node in {None, name} and record.seq < seq), (
                 f"a row rests on {proof.key} from before the replacement of {name}"
             )
@@ -38,4 +38,4 @@ def assert_approval_is_shown(world, standing, screen, done_text):
         return
     for row in standing.rows:
         has_changed = row.label != world.approved[row.claim]
-        assert (f'changed since: "{row.claim}"' in done_text) is has_changed, row.claim
+        assert (f'changed since: "{row.claim}" is' in done_text) is has_changed, row.claim

@@ -33,6 +33,11 @@ def is_withdrawal(text: str) -> bool:
     return match is not None and not text[match.end() :][:1].isalnum()
 
 
+def is_ambiguous(text: str) -> bool:
+    """Return whether a person's text is a sentence that starts with `not done`."""
+    return _NOT_DONE.match(text) is not None and not is_withdrawal(text)
+
+
 def parse_reason(gate_id: str, text: str, option: str = "--attest") -> str:
     """Return the reason in the text of a withdrawal, or raise `UsageError` if it has none."""
     start, _, reason = text.partition(":")

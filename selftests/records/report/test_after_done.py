@@ -72,7 +72,11 @@ def test_an_upgrade_makes_the_read_only_gates_of_phase_c_due(done):
 
 def test_a_replaced_server_makes_its_own_gates_due(done):
     finish_roll(done, "replace")
-    assert list_due(done) == {*PHASE_C, f"C.3[{SERVER}]", *(f"B.{n}" for n in range(1, 9))}
+    due = list_due(done)
+    assert due >= {*PHASE_C, f"C.3[{SERVER}]", *(f"B.{n}" for n in range(1, 9))}
+    assert due >= {"D.3", "D2.ciliumnodes", "D2.hubble", "F1.3300"}
+    assert due.isdisjoint({"C.3[rke-cp01]", f"D.4[{AGENT}]", "C.6", "D2.dns", "W-1", "F1.a"})
+    assert not any("--a" in step.step or step.instructions for step in list_steps(done))
 
 
 def test_a_replaced_agent_is_checked_like_an_added_one(done):
@@ -103,6 +107,18 @@ def test_an_abandoned_upgrade_counts_if_it_has_changed_a_node(done, event, versi
     assert not list_due(done)
     roll.start("abandon").event("abandoned").add(LineKind.STEP, rke2_versions=versions).end()
     assert bool(list_due(done)) is is_due
+
+
+def test_an_upgrade_that_has_ended_early_is_not_advised_as_finished(done):
+    open_roll(done).reserve(SERVER).fail_node(SERVER).start("abandon").event("abandoned").end()
+    assert "first bring all nodes to one version" in list_steps(done)[0].instructions[0]
+
+
+def test_an_approval_names_a_row_whose_statement_was_corrected(done):
+    assert list_changes(approve(attest(done, "performance"))) == []
+    assert list_changes(attest(done, "performance")) == [
+        '"storage: performance" has a new statement'
+    ]
 
 
 def test_a_rebuilt_cluster_inherits_no_step_statement_approval_or_roll(done):

@@ -71,6 +71,7 @@ def test_a_row_is_attested_with_a_name_and_without_gates(tmp_path, others):
         (["rolled back", "--operator=Ada", "--gate=E.0,E.1"], "about one gate"),
         (["rolled back", "--operator=Ada", "--authorize=Ada"], "leave out --authorize"),
         (["rolled back", "--operator=Ada", "--ssh=rke-cp01"], "needs the cluster's inventory"),
+        (["--approve", "not done yet", "--operator=Ada"], "would count as done"),
         (["--approve", "fine", "--operator=Ada"], "no apply log to approve"),
         (["--approve", "fine", "--operator=Ada", "--gate=E.0"], "leave out --gate"),
     ],

@@ -413,7 +413,7 @@ def test_the_card_names_the_command_that_a_teardown_could_not_send(repository):
     (repository.path / "faults.yaml").write_text(scenario)
     output = repository.run("--gate=late.1", "--authorize=Ana", "--scenario=faults.yaml", status=1)
     assert "UNDO NOT CONFIRMED" in output
-    assert "reboot` was not sent" in " ".join(output.split())
+    assert "`reboot …` was not sent" in " ".join(output.split())
 
 
 TWO_HALVES = """

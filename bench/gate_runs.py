@@ -5,6 +5,7 @@ from __future__ import annotations
 import inspect
 from functools import cache, partial
 from importlib import import_module
+from pkgutil import iter_modules
 from types import SimpleNamespace
 from typing import TYPE_CHECKING, Any, Final
 
@@ -26,6 +27,7 @@ if TYPE_CHECKING:
 
     from rke2_acceptance.cluster.inventory.cluster import Cluster, Node
     from rke2_acceptance.cluster.queries.requests import Request, Result
+    from rke2_acceptance.procedures.gates import Gate
 
 GATES: Final = {
     "phase_c": [gate for gate in list_phase_gates(Phase.C) if not gate.needs_authorization],
@@ -45,7 +47,7 @@ def run_gates(client: RemoteClient, phase: str) -> None:
     client.send([request for task in tasks for request in list_gate_requests(*task, cluster)])
     wait = partial(_sample_once, set())
     for gate, node in tasks:
-        _run_test(GATE_TESTS[gate.id], client, node, wait)
+        _run_test(gate, client, node, wait)
         client.pop_evidence()
 
 
@@ -75,15 +77,15 @@ class RecordingClient(RemoteClient):
 
 
 @cache
-def _import_tests(phase: str) -> dict[str, Any]:
+def _import_tests(phase: str) -> None:
     """Import the phase's tests, which registers them in `GATE_TESTS`."""
-    return vars(import_module(f"tests.{phase}.test_gates"))
+    for module in iter_modules(import_module(f"tests.{phase}").__path__):
+        import_module(f"tests.{phase}.{module.name}")
 
 
-def _run_test(
-    test: Callable[..., None], client: RemoteClient, node: Node | None, wait: object
-) -> None:
-    """Call the test with the fixtures that it takes."""
+def _run_test(gate: Gate, client: RemoteClient, node: Node | None, wait: object) -> None:
+    """Call the gate's test with the fixtures that it takes."""
+    test = GATE_TESTS[gate.id]
     names = inspect.signature(test).parameters
     reader = GateReader(client)
     fixtures = {"cluster": client.cluster, "node": node, "wait": wait, "record": lambda *_: None}
@@ -91,7 +93,7 @@ def _run_test(
     fixtures["run"] = SimpleNamespace(
         cluster=client.cluster,
         ledger=SimpleNamespace(read=None),
-        current=SimpleNamespace(facts={}),
+        current=SimpleNamespace(facts={}, gate=gate),
         record_fact=fixtures["record"],
     )
     for name in names.keys() & OBSERVERS:

@@ -8,7 +8,7 @@ import pytest
 
 from rke2_acceptance.cli.usage import SUBCOMMANDS
 from rke2_acceptance.cluster.inventory.health_checks import CHECKS
-from rke2_acceptance.procedures.gates import GATES, sources
+from rke2_acceptance.procedures.gates import GATES, source_file
 
 
 @pytest.mark.parametrize("line", ["--help", "-h", "help", "--lab --help"])
@@ -127,7 +127,7 @@ def test_a_mistyped_word_is_printed_safely(command):
 @pytest.mark.thorough
 def test_every_gate_and_check_is_listed_and_explained(command, monkeypatch):
     # Each of the hundreds of commands would parse the same files of `tests/` again.
-    monkeypatch.setattr(sources, "_parse_file", cache(sources._parse_file))
+    monkeypatch.setattr(source_file, "_parse_file", cache(source_file._parse_file))
     listing = command("list")[1]
     for item in (*GATES, *CHECKS):
         assert f"\n  {item.id} " in listing

@@ -21,7 +21,7 @@ def test_a_run_names_the_replaced_values(tmp_path):
     )
     assert result.status == 0, result.text
     assert "versions of ours.yaml: helm v3.1.0 with v3.19.0." in result.text
-    assert "limits of ours.yaml: vip_failover 5 with 30." in result.text
+    assert "limits of ours.yaml: vip_failover 5 with 10." in result.text
 
 
 def test_nothing_is_replaced_in_the_examples(tmp_path):

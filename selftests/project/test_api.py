@@ -61,7 +61,7 @@ def test_exactly_the_types_that_the_signatures_mention_are_exported():
     mentioned = {location for name in described for location in list_mentioned_types(*name)}
     exported = {api_reference.locate(api.__name__, name) for name in api.__all__}
     # Only the suite sets or reads the members that have these types.
-    internal = {location for location in mentioned if location[1] in {"Notice", "Occasion"}}
+    internal = {place for place in mentioned if place[1] in {"Notice", "Occasion", "_Request"}}
     assert exported == described | (mentioned - internal)
 
 

@@ -64,7 +64,7 @@ CASES = {
     "NodeMemoryHighUtilization": [write("/proc/meminfo", "MemTotal: 100 kB\nMemAvailable: 4 kB\n")],
     "NodeDiskIOSaturation": [write("/proc/diskstats", "8 0 sda 1 1 1 1 1 1 1 1 0 1 90000000\n")],
     "NodeSystemdServiceFailed": [fail_unit],
-    "NodeSystemdServiceCrashlooping": [fault("unit-restarted", times=7), fault("unit-restarted")],
+    "NodeSystemdServiceCrashlooping": [fault("unit-restarted", times=2), fault("unit-restarted")],
     "NodeBondingDegraded": [write("/proc/net/bonding/bond0", BOND)],
     "etcdMembersDown": [fault("etcd-member-down", node=SERVER)],
     "etcdInsufficientMembers": [fault("etcd-quorum-lost")],

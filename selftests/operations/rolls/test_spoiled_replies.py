@@ -36,7 +36,9 @@ HARMLESS = [
     ("before.snapshot-copy next.rollback", EMPTY, r"tail -c 32"),
     ("before.configuration next.configuration", EMPTY, r"/etc/hostname"),
     # Only a journal that shows the FAULT state keeps an active keepalived from being a standby.
-    ("next.vip", WAYS, r"journalctl -b -u keepalived"),
+    ("H24 next.vip", WAYS, r"journalctl -b -u keepalived"),
+    # H13 reports one server's unit. H24 reads the units only to count the standbys.
+    ("H24", WAYS, r"systemctl show .* keepalived"),
     # Without this reply, every chart counts as installed, so `after` excuses no missing release.
     ("before.baseline", WAYS, r"owner%3Dhelm"),
     # These commands answer with their exit status, or print only what is wrong.

@@ -134,7 +134,10 @@ def test_rke2_acceptance_command_is_accepted(command, tmp_path, monkeypatch):
             assert "log" in SUBCOMMANDS
         case ["lab", *lab_arguments]:
             build_lab_parser().parse_args(lab_arguments)
-        case ["note", *_]:
+        case [first, *_] if first == "note" or first.startswith("--attest=rollback="):
+            if "--approve" in arguments:
+                note = ("note", "the log exists", "--operator=Ada")
+                suite(*note, "--lab", f"--reports={reports}", is_command=True)
             result = suite(*arguments, "--lab", f"--reports={reports}", is_command=True)
             assert result.status == 0, result.text
         case ["log" | "status", *_]:

@@ -67,7 +67,6 @@ def test_another_name_and_a_step_before_the_restore(checkout):
     checkout.run("--gate=E.0")
 
 
-@pytest.mark.extended
 def test_a_step_before_the_secret(checkout):
     pass_all_before(checkout.reports, Phase.G)
     checkout.edit(*read_example("Add a step before the Secret of G.3"))
@@ -76,7 +75,6 @@ def test_a_step_before_the_secret(checkout):
     assert checkout.order.endswith("G.token G.3")
 
 
-@pytest.mark.extended
 def test_a_number_in_place_of_a_named_limit_is_a_deviation(checkout):
     pass_all_before(checkout.reports, Phase.D)
     checkout.edit("tests/d/test_gates.py", '@retry(within="nodes_ready"', "@retry(within=900")

@@ -10,6 +10,7 @@ import pytest
 from rke2_acceptance.cluster.queries.milestones import FAULT_CONFIRMED, LOCKING, REFRESHING, RESET
 from rke2_acceptance.procedures.gates import get_gate
 from rke2_acceptance.procedures.gates.source_file import TESTS_DIR
+from rke2_acceptance.procedures.runbook.bring_up import BRING_UP
 from rke2_acceptance.session import startup
 from rke2_acceptance.session.outcomes import GateAttempt
 from rke2_acceptance.session.own_gates import loading
@@ -29,8 +30,10 @@ def test_an_edited_drill_must_have_run(gate_id, other_step, proof):
     def line(gate, step):
         return SimpleNamespace(fields={"gate": gate, "step": step, "state": "sending"})
 
-    assert find_missing_change(gate_id, [line("C.6", proof), line(gate_id, other_step)])
-    assert not find_missing_change(gate_id, [line(gate_id, proof)])
+    assert find_missing_change(
+        gate_id, [line("C.6", proof), line(gate_id, other_step)], BRING_UP.rules
+    )
+    assert not find_missing_change(gate_id, [line(gate_id, proof)], BRING_UP.rules)
 
 
 @pytest.mark.parametrize("gate_id", ["P3", "C.1", "G.3", "F6-1", "0.6"])

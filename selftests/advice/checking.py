@@ -51,6 +51,7 @@ def _check_command(command, reports, screen):
         options.clear_latch
         or options.release_lock
         or options.ping
+        or (options.rke2_accept and options.operator)
         or options.marker in {"health", "network"}
     )
     assert selected or other_work or options.node_ids, screen

@@ -62,7 +62,7 @@ def test_ctrl_c_in_the_countdown_changes_nothing(tmp_path):
         "lab is a real cluster. Ada authorizes C.5, C.6 until ",
         "on <vip-owner>: arm the undo, stop keepalived, start keepalived",
         "on <target>: arm the undo, stop rke2-server, end its containers",
-        "expected  at most one API outage of up to 12 s",
+        "expected  at most one API outage of up to 10 s",
         "undo      by this run; if it dies, by a timer on <target> within 200 s",
         "Point of no return: none.",
     ):

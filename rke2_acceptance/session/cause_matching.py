@@ -75,7 +75,7 @@ def match_causes(
 def list_subjects(cluster: Cluster, finding: Finding) -> list[str]:
     """Return the names of the nodes that a finding is about."""
     node_names = {node.name for node in cluster.nodes}
-    return [name for name in finding.where.split(", ") if name in node_names]
+    return [name for name in finding.nodes if name in node_names]
 
 
 def _list_options(

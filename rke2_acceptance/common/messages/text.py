@@ -212,13 +212,17 @@ def elide_middle(text: str, limit: int, head_percent: int = 40) -> str:
     return f"{text[:head]}…{text[head + 1 - limit :]}"
 
 
+def split_names(text: str) -> tuple[str, ...]:
+    """Return the names in a comma-separated list."""
+    return tuple(filter(None, text.split(", ")))
+
+
 def mentions_all(text: str, where: str) -> bool:
     """Return whether the text mentions every name in the comma-separated list `where`.
 
     A name that appears only as part of a path or of a longer name does not count.
     """
-    names = filter(None, where.split(", "))
     return all(
         name in text and re.search(rf"(?<![\w/-]){re.escape(name)}(?![\w-])", text)
-        for name in names
+        for name in split_names(where)
     )

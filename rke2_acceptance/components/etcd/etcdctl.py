@@ -12,6 +12,7 @@ from rke2_acceptance.cluster.queries.findings import Diagnose, Finding
 from rke2_acceptance.cluster.queries.host.units import format_unit_hint
 from rke2_acceptance.cluster.queries.requests import HostCommand
 from rke2_acceptance.cluster.queries.results import ParseError, excerpt
+from rke2_acceptance.common.messages.text import split_names
 from rke2_acceptance.components.etcd.causes import (
     endpoint_cause,
     list_alarm_causes,
@@ -116,7 +117,7 @@ def build_etcd_finding(
         details=details,
         hint=Diagnose(hint),
         code=FindingCode.CHANGE_NOTHING,
-        suspects=where.split(", ") if where else (),
+        suspects=split_names(where),
         **fields,
     )
 

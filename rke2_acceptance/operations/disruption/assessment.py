@@ -168,7 +168,7 @@ def assess(
         found = _locate(list_findings(result), question, disruption)
         reported[name] = [finding for finding in found if finding not in earlier]
         for finding in reported[name]:
-            reason = find_acceptance(accepted or {}, [name], finding.where.split(", "))
+            reason = find_acceptance(accepted or {}, [name], finding.nodes)
             if finding.level is Level.UNKNOWN and not needs_answer:
                 assessment.notes.append(_format_note(f"not checked ({name})", finding))
             elif finding.level is Level.WARN:

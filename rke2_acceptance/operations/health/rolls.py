@@ -21,6 +21,7 @@ from rke2_acceptance.common.findings.catalog.policy import Policy
 from rke2_acceptance.common.findings.repairs import Effect
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.common.messages.text import sanitize
+from rke2_acceptance.common.messages.times import format_minute
 from rke2_acceptance.common.workstation.installation import COMMAND_NAME
 from rke2_acceptance.components.control_plane.charts import has_bundled_name, is_bundled
 from rke2_acceptance.components.etcd.status import EtcdClusterStatus
@@ -213,7 +214,7 @@ def check_roll_age(ctx: _Context) -> Iterator[Finding]:
     limit = ctx.limits.roll_mixed_versions
     if roll and not _is_within(opened := roll.events[0].occurred_at, ctx.now, limit):
         yield Finding(
-            f"{_format_roll(roll)} has been open since {opened:%Y-%m-%d %H:%M}Z",
+            f"{_format_roll(roll)} has been open since {format_minute(opened)}",
             code="H15.roll-overdue",
             where="cluster",
             level=Level.WARN,

@@ -17,6 +17,7 @@ from rke2_acceptance.common.messages.text import (
     quote_argument,
     sanitize,
 )
+from rke2_acceptance.common.messages.times import format_minute
 from rke2_acceptance.components.backup.bootstrap import SERVER_CA_PATH
 from rke2_acceptance.components.backup.contents import split_key
 from rke2_acceptance.components.backup.losses import find_losses
@@ -69,7 +70,7 @@ def _check_file(ctx: RestoreContext, path: Path, token: SavedToken) -> Iterator[
     _describe_in_attempt(ctx, path.absolute(), token)
     _leave_out_unapplied_phases(ctx)
     taken_at = ctx.contents.taken_at
-    date = f"{taken_at:%Y-%m-%d %H:%M}Z, {format_age(ctx.now - taken_at)} ago" if taken_at else ""
+    date = f"{format_minute(taken_at)}, {format_age(ctx.now - taken_at)} ago" if taken_at else ""
     ctx.show("file", [f"{path.name}, taken {date or 'at an unknown time'}"])
 
 

@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING, Final
 
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.common.messages.text import sanitize
+from rke2_acceptance.common.messages.times import format_minute
 from rke2_acceptance.components.nodes.private_files import is_absolute_path
 
 if TYPE_CHECKING:
@@ -100,7 +101,7 @@ class SnapshotFinder:
                 unlisted.append(f"The snapshots on {state.name} cannot be listed.")
                 continue
             rows += [
-                f"{file.modified:%Y-%m-%d %H:%M}Z  "
+                f"{format_minute(file.modified)}  "
                 f"{sanitize(posixpath.basename(path), _MAX_NAME_LENGTH)}  on {state.name}"
                 for path, file in files.items()
                 if file.size and not path.endswith(".part")

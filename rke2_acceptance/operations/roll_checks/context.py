@@ -196,10 +196,9 @@ class RollContext(Context):
         remaining = []
         for finding in findings:
             parts = Finding(finding)
-            locations = parts.where.split(", ") if parts.where else []
             if not self.acceptable or get_level(finding) is not Level.FAIL:
                 remaining.append(finding)
-            elif reason := find_acceptance(accepted, gate_ids, locations):
+            elif reason := find_acceptance(accepted, gate_ids, parts.nodes):
                 brief = Finding(parts.observed, where=parts.where, expected=parts.expected)
                 self.warn(f"accepted ({reason}): {brief}")
             else:

@@ -13,7 +13,7 @@ from rke2_acceptance.cluster.queries.findings import (
 )
 from rke2_acceptance.cluster.queries.polling import CONDITION_SEPARATOR
 from rke2_acceptance.common.findings.verdicts import Verdict
-from rke2_acceptance.common.messages.text import join_abbreviated
+from rke2_acceptance.common.messages.text import join_abbreviated, split_names
 from rke2_acceptance.records.applylog.escaping import to_single_line
 from rke2_acceptance.records.applylog.findings import format_finding_headline, get_record_findings
 
@@ -131,7 +131,7 @@ def _merge_host_commands(lines: Iterable[str]) -> list[str]:
     for line in unique_nonempty(lines):
         match = _HOST_COMMAND_HINT.fullmatch(line)
         prefix, where, command = match.groups("") if match else ("", "", line)
-        by_command.setdefault((prefix, command), []).extend(where.split(", ") if where else ())
+        by_command.setdefault((prefix, command), []).extend(split_names(where))
     return [
         f"{prefix}on {join_abbreviated(unique_nonempty(hosts))}: {command}" if hosts else command
         for (prefix, command), hosts in by_command.items()

@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Any
 
 from rke2_acceptance.common.findings.causes import Cause
 from rke2_acceptance.common.findings.verdicts import Verdict
+from rke2_acceptance.common.messages.text import split_names
 from rke2_acceptance.procedures import gates
 from rke2_acceptance.records.applylog.explanations import CAUSES, EXPLANATIONS, get_explanations
 from rke2_acceptance.records.applylog.findings import format_finding_headline, get_record_findings
@@ -66,7 +67,7 @@ def group_gate_failures(records: Sequence[GateRecord]) -> list[GateProblem]:
     for index, record in enumerate(records):
         for position, entry in enumerate(list_finding_entries(record)):
             if record.verdict is Verdict.FAIL and not entry.get("cause"):
-                nodes = str(entry.get("where", "")).split(", ")
+                nodes = split_names(str(entry.get("where", "")))
                 shows = str(entry.get("shows", record.gate))
                 for name in (record.gate, shows, *(f"{record.gate} {node}" for node in nodes)):
                     names.setdefault(_qualify(record, name), f"{index}.{position}")

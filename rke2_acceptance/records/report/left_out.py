@@ -11,6 +11,7 @@ from rke2_acceptance.cluster.inventory.health_checks import find_check
 from rke2_acceptance.cluster.inventory.parts import Part
 from rke2_acceptance.common.findings.verdicts import Verdict
 from rke2_acceptance.common.messages.text import format_first_names
+from rke2_acceptance.common.messages.times import format_minute
 from rke2_acceptance.procedures.model.run_kinds import find_run_kind
 from rke2_acceptance.records.applylog.escaping import to_single_line
 from rke2_acceptance.records.applylog.health.results import (
@@ -94,7 +95,7 @@ def explain_left_out_check(record: GateRecord, graph: TaskGraph) -> str | None:
 def _format_warning(record: GateRecord, reason: str, remedy: str = _CORRECT_INVENTORY) -> str:
     """Return the warning about a failure that no run can clear as long as it is left out."""
     return (
-        f"{record.key} was FAIL on {record.started:%Y-%m-%d %H:%M}Z and has not passed since, but "
+        f"{record.key} was FAIL on {format_minute(record.started)} and has not passed since, but "
         f"it is now left out: {reason}. If that is a mistake, {remedy} and re-run it."
     )
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from rke2_acceptance.common.messages.times import format_minute
 from rke2_acceptance.records.report.cards import Card, CardStatus, build_problem_cards
 from rke2_acceptance.records.report.health.cards import build_health_cards, has_health_cards
 from rke2_acceptance.records.report.rolls import build_roll_status_cards
@@ -61,4 +62,4 @@ def build_failure_cards(
 def _format_record_date(record: GateRecord, log: LogState) -> str:
     """Return when a result was recorded, and whether etcd has been restored since."""
     restored = log.current.last_restore_seq > (record.seq or 0)
-    return f"{record.started:%Y-%m-%d %H:%M}Z{', before the restore' if restored else ''}"
+    return f"{format_minute(record.started)}{', before the restore' if restored else ''}"

@@ -25,7 +25,7 @@ def format_warnings_about(subjects: set[str], warnings: Iterable[Finding]) -> li
         f"{finding.code}  {finding.headline}"
         for finding in warnings
         if not (finding.waived or finding.excused_by)
-        if not subjects.isdisjoint(filter(None, finding.where.split(", ")))
+        if not subjects.isdisjoint(finding.nodes)
     ]
 
 
@@ -36,7 +36,7 @@ def list_gate_warnings(
     subjects = {host for row in get_explanations(statements) for host in row.hosts}
     for statement in statements:
         for finding in get_record_findings(statement):
-            subjects.update(unique_nonempty((finding.where or statement.node or "").split(", ")))
+            subjects.update(finding.nodes or unique_nonempty([statement.node or ""]))
     warnings = []
     for record in records:
         if findings := get_findings(record):

@@ -14,6 +14,7 @@ from rke2_acceptance.common.messages.text import (
     format_count,
     format_first_names,
 )
+from rke2_acceptance.common.messages.times import format_minute
 from rke2_acceptance.common.workstation.installation import COMMAND_NAME
 from rke2_acceptance.procedures.rolls.events import EventType, RollKind
 from rke2_acceptance.procedures.rolls.rules import is_back_on_old_versions, list_nodes_in_transition
@@ -208,7 +209,7 @@ def _list_status_rows(roll: Roll, now: datetime) -> Iterator[tuple[str, str]]:
 
     def describe(event: RollEvent) -> str:
         reason = f": {format_value(event.data['reason'])}" if event.data.get("reason") else ""
-        when = f"{event.at:%Y-%m-%d %H:%M}Z ({format_age(now - event.occurred_at)} ago)"
+        when = f"{format_minute(event.at)} ({format_age(now - event.occurred_at)} ago)"
         return f"{when} by {event.operator}{reason}"
 
     yield "opened", describe(roll.events[0])

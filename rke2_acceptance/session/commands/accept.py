@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING
 import pytest
 
 from rke2_acceptance.common.findings.verdicts import Verdict
+from rke2_acceptance.common.messages.times import format_minute
 from rke2_acceptance.procedures.gates import build_graph
 from rke2_acceptance.records.applylog.errors import EXIT_LOG_UNWRITABLE, LedgerError
 from rke2_acceptance.records.applylog.escaping import to_single_line
@@ -138,7 +139,7 @@ def _accept(run: Run, record: GateRecord, reason: str) -> Card:
         )
     end = "finds something else" if is_comparable(record.found) else "fails again"
     rows = {
-        "as of": [f"{record.started:%Y-%m-%d %H:%M}Z, line {record.seq} of the log"],
+        "as of": [f"{format_minute(record.started)}, line {record.seq} of the log"],
         "observed": details["observed"],
         "claim": [to_single_line(record.title or "")],
         "caution": unchecked,

@@ -43,3 +43,12 @@ def test_a_plain_step_has_effects_and_is_written_as_text(dump):
         assert finding.fix[0].effects == frozenset()
         assert dump(list(finding.fix)) == "- start it\n"
     assert dump(list(given.diagnose)) == "- look\n"
+
+
+@pytest.mark.parametrize(
+    ("where", "nodes"), [("", ()), ("cp-1", ("cp-1",)), ("cp-1, cp-2", ("cp-1", "cp-2"))]
+)
+def test_a_finding_lists_the_nodes_of_its_place(where, nodes):
+    finding = Finding("is down", where=where)
+    assert finding.nodes == nodes
+    assert "nodes" not in vars(finding)

@@ -14,6 +14,7 @@ from rke2_acceptance.cluster.queries.kube import kubectl, objects
 from rke2_acceptance.cluster.queries.kube.lists import is_kind_absent
 from rke2_acceptance.cluster.queries.results import excerpt
 from rke2_acceptance.cluster.queries.subjects import Kind, Subject
+from rke2_acceptance.common.messages.times import format_minute
 from rke2_acceptance.components.argocd.application import (
     describe_unhealthy_resources,
     explain_condition,
@@ -182,7 +183,7 @@ def _describe_stale_status(ctx: HealthContext, application: Application) -> Find
         ctx.limits.argocd_status_age,
     )
     if reconciled_at and _get_age_seconds(ctx, reconciled_at) > limit:
-        message = f"Argo CD last compared the Application at {reconciled_at:%Y-%m-%d %H:%M}Z"
+        message = f"Argo CD last compared the Application at {format_minute(reconciled_at)}"
     elif not reconciled_at and not application.status.sync.status:
         message = "Argo CD has never compared the Application"
     else:
@@ -208,7 +209,7 @@ def _check_deletion(ctx: HealthContext, application: Application) -> Iterator[Fi
     subject, since = _get_subject(application), application.deleting
     is_root = subject == _get_root(ctx.cluster)
     if since and (is_root or not _is_recent(ctx, since)):
-        message = f"the Application has been terminating since {since:%Y-%m-%d %H:%M}Z"
+        message = f"the Application has been terminating since {format_minute(since)}"
         yield Finding(
             message, code="H27.deleting", where=subject, level=Level.FAIL if is_root else Level.WARN
         )

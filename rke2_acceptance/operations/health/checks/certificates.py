@@ -28,6 +28,7 @@ from rke2_acceptance.cluster.transport.kube import bastion_kubeconfig
 from rke2_acceptance.common.findings.repairs import Effect
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.common.messages.text import format_count
+from rke2_acceptance.common.messages.times import format_minute
 from rke2_acceptance.components.ceph.inventory_keys import require_inventory_key
 from rke2_acceptance.components.etcd.reclaim import format_crictl
 from rke2_acceptance.components.nodes.certificates import (
@@ -332,7 +333,7 @@ def _check_renewable(
         )
         if started := _find_futile_restart(ctx, node, finding.id, expiry):
             finding = finding.copy_with(
-                details=(f"RKE2 started at {started:%Y-%m-%d %H:%M}Z, and did not renew it.",),
+                details=(f"RKE2 started at {format_minute(started)}, and did not renew it.",),
                 fix=declare_steps(Effect.STOPS_NODE, *_list_rotation_steps(ctx, node, code)),
             )
         yield finding

@@ -53,7 +53,7 @@ def partition_evidence(record: GateRecord) -> tuple[list[Entry], list[Entry], li
     ):
         citations, hosts = (
             list_citations(record),
-            {host for finding in get_record_findings(record) for host in finding.where.split(", ")},
+            {host for finding in get_record_findings(record) for host in finding.nodes},
         )
         failed = list(filter(is_failed_entry, latest.values()))
         if EXPLANATIONS in record.facts:

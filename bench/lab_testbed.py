@@ -167,7 +167,7 @@ def start_bench_lab(
         directory = Path(stack.enter_context(TemporaryDirectory(prefix="rke2-bench-")))
         options = [f"--reports={directory}", f"--rtt={round_trip * 1000:.0f}ms", f"--nodes={nodes}"]
         lab = subprocess.Popen(
-            [sys.executable, "-m", "lab", "serve", "--control", *options],
+            [sys.executable, "-m", "rke2_acceptance.lab", "serve", "--control", *options],
             cwd=source,
             stdin=subprocess.PIPE,
             stdout=subprocess.PIPE,

@@ -17,7 +17,7 @@ from rke2_acceptance.cluster.inventory.loader import InventoryError, load_invent
 from rke2_acceptance.cluster.inventory.parts import Part
 from rke2_acceptance.common.messages.text import format_count, quote_argument
 from rke2_acceptance.common.workstation.examples import find_lab_inventory, find_scenario
-from rke2_acceptance.common.workstation.installation import COMMAND
+from rke2_acceptance.common.workstation.installation import COMMAND_NAME
 from rke2_acceptance.lab.arguments import USAGE_EXIT_CODE, build_parser
 from rke2_acceptance.lab.components.rolls.registry import CONTROL_LINES
 from rke2_acceptance.lab.faults.catalog import FAULTS
@@ -87,7 +87,7 @@ def _print_faults(word: str) -> int:
             print(f"[{group}] {format_count(len(entries), 'fault')}", *entries, "", sep="\n")
     if not word:
         print(textwrap.fill(index, 80))
-        print(f"To list one group, add its name, as in `{COMMAND.lab} faults etcd`.")
+        print(f"To list one group, add its name, as in `{COMMAND_NAME} lab faults etcd`.")
     return 0
 
 
@@ -217,7 +217,7 @@ if __name__ == "__main__":
         status = main()
         sys.stdout.flush()
     except BrokenPipeError:
-        # `python -m lab faults | head` is not an error.
+        # `rke2-acceptance lab faults | head` is not an error.
         status = 0
     # Threads that are still reading or importing must not delay the exit.
     os._exit(status)

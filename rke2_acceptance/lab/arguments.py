@@ -3,7 +3,7 @@
 import argparse
 
 from rke2_acceptance.common.messages.argument_errors import ConciseParser
-from rke2_acceptance.common.workstation.installation import COMMAND, get_reports_directory
+from rke2_acceptance.common.workstation.installation import COMMAND_NAME, get_reports_directory
 
 USAGE_EXIT_CODE = 4
 _DESCRIPTION = "Run the embedded lab, write its inventory, or list the faults that it can simulate."
@@ -18,7 +18,7 @@ class _ArgumentParser(ConciseParser):
 
 def build_parser() -> argparse.ArgumentParser:
     """Build the parser for the lab's command-line arguments."""
-    parser = _ArgumentParser(prog=COMMAND.lab, description=_DESCRIPTION)
+    parser = _ArgumentParser(prog=f"{COMMAND_NAME} lab", description=_DESCRIPTION)
     parser.add_argument(
         "command",
         nargs="?",

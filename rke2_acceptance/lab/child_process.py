@@ -53,7 +53,7 @@ class LabProcess:
 
     @classmethod
     def start(cls, arguments: Sequence[str]) -> LabProcess:
-        """Start `python -m lab serve --control` with these arguments."""
+        """Start `rke2-acceptance lab serve --control` with these arguments."""
         # Use a file for stderr, because nothing would drain a pipe once the lab is running.
         with tempfile.TemporaryFile() as stderr_file:
             process = _spawn_lab(["serve", "--control", *arguments], stderr_file)

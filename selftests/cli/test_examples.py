@@ -17,7 +17,7 @@ from rke2_acceptance.lab.child_process import LabProcess, LabProcessError
 from selftests.project.tree import ROOT
 
 EDGE = ROOT / "inventories/examples/edge.yaml"
-DOWNGRADE = ROOT / "lab/scenarios/rolls/downgrade.yaml"
+DOWNGRADE = ROOT / "rke2_acceptance/lab/scenarios/rolls/downgrade.yaml"
 
 
 @pytest.fixture(autouse=True)
@@ -74,11 +74,12 @@ def test_a_wrong_name_is_refused(arguments, message):
         main(arguments)
 
 
-def test_the_lab_finds_an_example_by_its_name_or_its_path_in_a_checkout():
+def test_the_lab_finds_an_example_by_its_name_or_its_path():
     assert find_lab_inventory("edge") == EDGE
     assert find_lab_inventory("./inventories/examples/edge.yaml") == EDGE
     assert find_scenario("rolls/downgrade") == DOWNGRADE
     assert find_scenario("lab/scenarios/rolls/downgrade.yaml") == DOWNGRADE
+    assert find_scenario("rke2_acceptance/lab/scenarios/rolls/downgrade.yaml") == DOWNGRADE
 
 
 def test_a_file_wins_over_an_example_but_a_directory_does_not():

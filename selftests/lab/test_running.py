@@ -1,4 +1,4 @@
-"""Tests of `python -m lab` as a process: control commands, errors, shutdown and concurrency."""
+"""Tests of the lab as a process: control commands, errors, shutdown and concurrency."""
 
 import json
 import os
@@ -29,7 +29,7 @@ time.sleep(60)
 """
 
 
-def start(*arguments, program=("-m", "lab")):
+def start(*arguments, program=("-m", "rke2_acceptance.lab")):
     pipes = dict.fromkeys(("stdin", "stdout", "stderr"), subprocess.PIPE)
     argv = [sys.executable, *program, *arguments]
     return subprocess.Popen(argv, cwd=ROOT, text=True, start_new_session=True, **pipes)

@@ -7,7 +7,7 @@ from rke2_acceptance.lab.scenario import load_scenario
 from rke2_acceptance.procedures.gates import GATES, Phase
 from selftests.project.tree import ROOT
 
-SCENARIOS = ROOT / "lab" / "scenarios"
+SCENARIOS = ROOT / "rke2_acceptance" / "lab" / "scenarios"
 REHEARSAL = ROOT / ".ci" / "rehearse"
 PASSING = ("PASS", "ATTESTED", "DEFERRED")
 NOT_PASSING = ("FAIL", "UNKNOWN")

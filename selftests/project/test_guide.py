@@ -171,9 +171,7 @@ def test_python_module_accepts_its_arguments(command):
         assert "pre-commit" in (ROOT / "pyproject.toml").read_text()
         return
     assert importlib.util.find_spec(module), f"{command}: no such module"
-    if module == "lab":
-        build_lab_parser().parse_args(arguments)
-    elif module == "machines" and arguments:
+    if module == "machines" and arguments:
         faults = getattr(build_machines_parser().parse_args(arguments), "fault", [])
         fault_names = {fault.name for fault in FAULTS_OF_BOTH_MODES}
         assert set([faults] if isinstance(faults, str) else faults) <= fault_names

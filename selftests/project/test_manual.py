@@ -40,7 +40,7 @@ def test_links_lead_to_a_file_and_its_heading(page):
 
 @pytest.mark.parametrize("page", PAGES)
 def test_mentioned_paths_exist(page):
-    directories = "rke2_acceptance|selftests|tests|machines|lab/scenarios"
+    directories = "rke2_acceptance|selftests|tests|machines"
     mentioned = re.findall(rf"`((?:{directories})/[\w./-]*)`", PAGES[page])
     assert [path for path in mentioned if not (ROOT / path).exists()] == []
 

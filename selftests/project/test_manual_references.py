@@ -13,7 +13,6 @@ PRODUCT_DIRECTORIES = (
     "fixtures",
     "first_contact",
     "inventories",
-    "lab",
     "docs/examples",
     "docs/alerts",
 )

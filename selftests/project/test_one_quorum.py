@@ -8,7 +8,7 @@ import pytest
 from selftests.project.tree import modules, parsed
 
 QUORUM_MODULE = "rke2_acceptance.components.etcd.majority"
-LABS = ("rke2_acceptance.lab", "lab", "machines")
+LABS = ("rke2_acceptance.lab", "machines")
 # This only saves the time of parsing every module.
 MAY_HALVE = re.compile(r"[/*] (2|0\.5)\b|(2|0\.5) \*|>> 1")
 # A majority cannot be computed without halving or doubling. These operands are not etcd's votes.

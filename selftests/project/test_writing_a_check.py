@@ -76,7 +76,6 @@ def checkout(tmp_path):
         "fixtures",
         "inventories",
         "selftests",
-        "lab",
         "machines",
     ):
         shutil.copytree(ROOT / name, tmp_path / name)

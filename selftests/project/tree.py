@@ -5,7 +5,7 @@ from functools import cache
 from pathlib import Path
 
 ROOT = Path(__file__).resolve().parents[2]
-PACKAGES = ("rke2_acceptance", "fixtures", "lab", "machines", "tests")
+PACKAGES = ("rke2_acceptance", "fixtures", "machines", "tests")
 CHECKED = (*PACKAGES, "bench", "docs", "first_contact", "selftests")
 
 

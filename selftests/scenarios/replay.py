@@ -12,7 +12,7 @@ from selftests.golden.files import assert_golden_verdicts
 from selftests.session.suite import suite
 
 ROOT = Path(__file__).resolve().parents[2]
-SCENARIOS = ROOT / "lab" / "scenarios"
+SCENARIOS = ROOT / "rke2_acceptance" / "lab" / "scenarios"
 
 
 @dataclass(frozen=True, slots=True)

@@ -6,10 +6,15 @@ from pathlib import Path
 from typing import Final
 
 from rke2_acceptance.common.messages.text import find_similar, quote_argument
-from rke2_acceptance.common.workstation.installation import COMMAND_NAME, EXAMPLES_DIR, SUITE_DIR
+from rke2_acceptance.common.workstation.installation import (
+    COMMAND_NAME,
+    EXAMPLES_DIR,
+    PACKAGE_DIR,
+    SUITE_DIR,
+)
 
 _TEMPLATES_DIR: Final = SUITE_DIR / "docs" / "examples"
-_SCENARIOS_DIR: Final = SUITE_DIR / "lab" / "scenarios"
+_SCENARIOS_DIR: Final = PACKAGE_DIR / "lab" / "scenarios"
 
 TEMPLATES: Final = {
     "playbook": _TEMPLATES_DIR / "upgrade.yml",
@@ -43,10 +48,10 @@ def list_scenarios() -> dict[str, Path]:
 
 
 def find_example(text: str, examples: Mapping[str, Path]) -> Path | None:
-    """Return the example that has this name, or this path in a checkout."""
-    path_in_checkout = SUITE_DIR / text
-    if path_in_checkout in examples.values():
-        return path_in_checkout
+    """Return the example that has this name, or this path in a checkout or in the package."""
+    for path in (SUITE_DIR / text, PACKAGE_DIR / text):
+        if path in examples.values():
+            return path
     return examples.get(text)
 
 

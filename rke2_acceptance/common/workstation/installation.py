@@ -22,14 +22,13 @@ EXAMPLES_DIR = SUITE_DIR / "inventories" / "examples"
 
 @dataclass(slots=True)
 class CommandPrefixes:
-    """The command prefixes that hints use, which match how the suite was started."""
+    """The command prefix that hints use, which matches how the suite was started."""
 
     gates: str = "pytest"
-    lab: str = "python -m lab"
 
     def use_installed_command(self) -> None:
-        """Switch all prefixes to the installed `rke2-acceptance` command."""
-        self.gates, self.lab = COMMAND_NAME, f"{COMMAND_NAME} lab"
+        """Switch the prefix to the installed `rke2-acceptance` command."""
+        self.gates = COMMAND_NAME
 
 
 COMMAND = CommandPrefixes()

@@ -1,4 +1,4 @@
-"""The manual's `lab/scenarios/…` paths work from any directory."""
+"""A scenario's path in the package works from any directory."""
 
 from rke2_acceptance.lab.__main__ import main
 

@@ -47,10 +47,7 @@ obstacles refuse only its first stop or drain of each working node. \
 In its teardown, only the killall script and the datastore refuse, unless the node's \
 stop was refused before.
 - What a plain drill has caused itself only warns. For example, it may drain every agent in turn, \
-or stop keepalived on every server. The API and the VIP do not refuse it once it has taken down a \
-server that could have taken over, or has stopped all other servers. The volumes do not once it \
-has stopped or drained a node. It may also cause an \
-outage of a small cluster, change RKE2's version or reboot a jump host, which can be its purpose.
+or stop keepalived on every server.
 - A blocked port 9345 only warns while each node reaches that of another server, which stays up. \
 A member of etcd that no longer votes only gets warnings about ports, so that it can be repaired.
 - `restore before` fails `startup` only for etcd's ports and the restored server's 9345. That can \
@@ -59,8 +56,7 @@ be accepted too.
 - `restore` compares the version with its snapshot, and corrects the servers' tokens itself.
 
 The gates C.1, C.2 and P1 also test the ports between the servers, and fail for any that is \
-blocked. Health fails with [`H35.port-blocked`](findings.md#h35-api-servers), which also stops the \
-`before` of a roll or a replacement.
+blocked.
 
 If a drill cannot measure an obstacle, it goes on with a note. The first two rows are exceptions: \
 only a plain drill goes on without their answer.

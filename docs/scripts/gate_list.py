@@ -94,17 +94,9 @@ _STEP_NOTES = {
 - If a node is down, accept `before.disk` for that node by its name, as in
   `--accept='before.disk=agent-1: away for repair'`.
 """,
-    "next": """\
-Once all servers are upgraded, `next.addons` also requires that RKE2's Helm charts are installed.
-""",
-    "node": """\
-`node.version` compares the whole version, including a suffix such as `rke2r1`. `node.static-pods`
-compares both the manifest and the image of each pod.
-""",
     "after": """\
-- `after.charts` requires that each Helm release is `deployed`, and that each changed chart was
-  installed by a Job that ran during this roll.
-- If a label has moved to another node, `after.labels` warns instead of failing.
+`after.charts` requires that each Helm release is `deployed`, and that each changed chart was
+installed by a Job that ran during this roll.
 """,
 }
 _DEVIATIONS = """\
@@ -164,7 +156,8 @@ def _render_step(step: RepeatableStep) -> Iterator[str]:
         kinds = _format_kinds(declared.kinds)
         rows.append((gate.id, gate.title + mark, kinds, _format_parts(gate)))
     yield format_table(("Gate", "What a PASS means", "Kinds", "Parts"), rows)
-    yield _STEP_NOTES[step.name]
+    if step.name in _STEP_NOTES:
+        yield _STEP_NOTES[step.name]
 
 
 def _format_claim(gate: Gate) -> str:

@@ -1,4 +1,4 @@
-"""Parses and merges RKE2's configuration files, its flags and its variables as RKE2 does."""
+"""Parses RKE2's configuration files, flags and variables, and merges them by RKE2's rules."""
 
 from __future__ import annotations
 

@@ -15,7 +15,7 @@ from bench.figures import format_markdown_table, report_goals
 from bench.health_log import RUNS_PER_DAY, generate_health_log
 from bench.lab_testbed import BenchLab, start_bench_lab
 from rke2_acceptance.records.applylog.chain import read_log_lines
-from rke2_acceptance.records.applylog.state.log_state import LogState
+from rke2_acceptance.records.applylog.state.log_state import LogReader
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -128,7 +128,7 @@ def _repeat_logged_run(folder: Path, runs: int) -> None:
     generate_health_log(
         folder.parent,
         folder.name,
-        list(LogState.from_lines(lines).checks.values()),
+        list(LogReader(folder, "").read().checks.values()),
         runs,
         first_day=datetime.now(UTC) - timedelta(days=runs / RUNS_PER_DAY),
         lines={line.kind: line.fields for line in lines},

@@ -7,16 +7,16 @@ from rke2_acceptance.procedures import gates
 from rke2_acceptance.records.applylog.chain import read_log_lines
 from rke2_acceptance.records.applylog.findings import get_record_findings
 from rke2_acceptance.records.applylog.state.gate_status import list_gate_statuses
-from rke2_acceptance.records.applylog.state.log_state import LogState
 from rke2_acceptance.records.applylog.state.refusals import list_clearing_gates
 from rke2_acceptance.records.report.cards import FAILING_VERDICTS
 from rke2_acceptance.records.standing.advice import was_interrupted
 from selftests.advice.commands import NextStep, commands_in, status
+from selftests.records.applylog.log_builder import build_log_state
 
 
 def check_run(reports, ended):
     """Check the headlines and the advice of the run that has just ended, and those of `status`."""
-    log = LogState.from_lines(read_log_lines(reports / "lab"))
+    log = build_log_state(read_log_lines(reports / "lab"))
     latest = (*log.latest_records.values(), *log.checks.values())
     records = [record for record in latest if record.run == log.lines[-1].run]
     for record in records:

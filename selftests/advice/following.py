@@ -11,10 +11,10 @@ import tempfile
 from pathlib import Path
 
 from rke2_acceptance.records.applylog.chain import read_log_lines
-from rke2_acceptance.records.applylog.state.log_state import LogState
 from rke2_acceptance.records.standing.advice import get_drill_advice
 from selftests.advice import checking
 from selftests.advice.commands import Command, NextStep, commands_in, status
+from selftests.records.applylog.log_builder import build_log_state
 from selftests.session.suite import suite
 
 FOLLOW_ALL = os.environ.get("ADVICE") == "all"
@@ -65,7 +65,7 @@ def follow_after_drill(lab, runners):
     """
     commands = []
     lab.inside(lab.relay.reconnect)
-    while get_drill_advice(LogState.from_lines(read_log_lines(runners.reports / "lab"))):
+    while get_drill_advice(build_log_state(read_log_lines(runners.reports / "lab"))):
         step = NextStep.of(runners.reports)
         if step.command is None:
             assert "escalate to the lead" in status(runners.reports)

@@ -24,7 +24,6 @@ from rke2_acceptance.records.applylog.state.done_progress import (
     compute_done_progress,
 )
 from rke2_acceptance.records.applylog.state.gate_status import StatusEvaluator, list_gate_statuses
-from rke2_acceptance.records.applylog.state.log_state import LogState
 from rke2_acceptance.records.report import console, run_summary
 from rke2_acceptance.records.report.pages import templating
 from rke2_acceptance.records.report.pages.render import RunHistory, render_log_page
@@ -35,6 +34,7 @@ from rke2_acceptance.records.standing.remaining import list_remaining_steps
 from selftests.advice import restores, rolls, signed_page
 from selftests.advice.commands import Command, commands_in
 from selftests.advice.simulation import ALL_WORKERS, START, Session, World
+from selftests.records.applylog.log_builder import build_log_state
 
 STEPS = 30
 MAX_ADVISED_COMMANDS = 80
@@ -434,7 +434,7 @@ class StateMachine:
         ledger = self.world.ledger
         self.save_checkpoint()
         status, done = format_views(self.log, ledger.now)
-        whole = format_views(LogState.from_lines(ledger.lines), ledger.now)
+        whole = format_views(build_log_state(ledger.lines), ledger.now)
         assert (status, done) == whole, "the checkpoint changes a view"
 
         past = RunHistory([], {}, None)

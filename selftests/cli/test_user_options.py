@@ -7,7 +7,12 @@ import pytest
 from _pytest.config import _prepareconfig
 
 from rke2_acceptance.cli import dispatch
-from rke2_acceptance.session.arguments.options import ALL_OPTIONS, OPTIONS, PREFIXED_OPTIONS
+from rke2_acceptance.session.arguments.options import (
+    ALL_OPTIONS,
+    KUBECONFIG_OPTIONS,
+    OPTIONS,
+    PREFIXED_OPTIONS,
+)
 from rke2_acceptance.session.arguments.user_options import find_user_options
 
 COMMANDS = [
@@ -114,7 +119,7 @@ def test_a_plugin_gets_every_option_that_it_defines(parse, tmp_path, command):
     assert {config.getoption(name) for name in PREFIXED_OPTIONS} == {"mine"}
     subcommand = dispatch.SUBCOMMANDS.get(command.split()[0])
     own_options = subcommand.get_help(command.split()).options if subcommand else {}
-    assert set(list_given_suite_options(config)) <= own_options.keys() - {"--artifacts"}
+    assert set(list_given_suite_options(config)) <= own_options.keys() - KUBECONFIG_OPTIONS.keys()
     assert config.getoption("--rke2-check") == (["H10"] if "H10" in command else None)
 
 

@@ -11,11 +11,11 @@ from rke2_acceptance.cluster.queries.milestones import INSPECTED_AFTERWARDS
 from rke2_acceptance.procedures.gates import GATES
 from rke2_acceptance.records.applylog.chain import read_log_lines
 from rke2_acceptance.records.applylog.ledger import Ledger
-from rke2_acceptance.records.applylog.state.log_state import LogState
 from rke2_acceptance.records.report.command import main as applylog
 from rke2_acceptance.records.report.console import format_status_lines
 from selftests.advice import checking
 from selftests.passed import CONTROL_PLANES, RUN, write
+from selftests.records.applylog.log_builder import build_log_state
 from selftests.session.suite import begin, log_lines
 
 
@@ -159,7 +159,7 @@ class Runners:
         """Return the key and verdict of each undo that is still open in the log."""
         return [
             f"{undo.key} {undo.verdict}"
-            for undo in LogState.from_lines(read_log_lines(self.reports / "lab")).open_undos
+            for undo in build_log_state(read_log_lines(self.reports / "lab")).open_undos
         ]
 
     def owed(self, gate):
@@ -173,7 +173,7 @@ class Runners:
         """Return the lines of `log status`."""
         return list(
             format_status_lines(
-                LogState.from_lines(read_log_lines(self.reports / "lab")), datetime.now(UTC)
+                build_log_state(read_log_lines(self.reports / "lab")), datetime.now(UTC)
             )
         )
 

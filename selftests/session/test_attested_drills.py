@@ -6,9 +6,8 @@ import pytest
 
 from rke2_acceptance.common.findings.verdicts import Verdict
 from rke2_acceptance.records.applylog.record import LineKind
-from rke2_acceptance.records.applylog.state.log_state import LogState
 from rke2_acceptance.session.order import attesting
-from selftests.records.applylog.log_builder import IDENTITY, LogBuilder
+from selftests.records.applylog.log_builder import IDENTITY, LogBuilder, build_log_state
 from selftests.session.suite import log_lines, suite, verdicts
 
 ATTESTATION = "2026-08-29, card t_a88bb36b in the operations log"
@@ -27,9 +26,7 @@ def log_with_verdicts(*verdicts):
 def rejection_message(text, log, authorized=()):
     """Assert that attesting C.5 with this text is rejected, and return the message."""
     with pytest.raises(pytest.UsageError) as caught:
-        attesting.require_drills_attestable(
-            {"C.5": text}, authorized, LogState.from_lines(log.lines)
-        )
+        attesting.require_drills_attestable({"C.5": text}, authorized, build_log_state(log.lines))
     return str(caught.value)
 
 
@@ -54,18 +51,18 @@ def test_a_date_and_a_reference_are_required(text):
 
 def test_an_attestation_with_date_and_reference_is_accepted():
     attesting.require_drills_attestable(
-        {"C.5": ATTESTATION, "0.3": "seen"}, (), LogState.from_lines(log_with_verdicts().lines)
+        {"C.5": ATTESTATION, "0.3": "seen"}, (), build_log_state(log_with_verdicts().lines)
     )
     attesting.require_drills_attestable(
         {"C.5": ATTESTATION},
         ("C.6",),
-        LogState.from_lines(log_with_verdicts(Verdict.ATTESTED, Verdict.UNAUTHORIZED).lines),
+        build_log_state(log_with_verdicts(Verdict.ATTESTED, Verdict.UNAUTHORIZED).lines),
     )
 
 
 def test_without_a_log_the_date_must_not_be_in_the_future():
     attesting.require_drills_attestable(
-        {"C.5": f"{datetime.now(UTC):%Y-%m-%d}, card t_1234567"}, (), LogState.from_lines(())
+        {"C.5": f"{datetime.now(UTC):%Y-%m-%d}, card t_1234567"}, (), build_log_state(())
     )
     assert "needs a date" in rejection_message("2999-01-01, card t_1234567", LogBuilder())
 

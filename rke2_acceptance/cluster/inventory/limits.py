@@ -367,8 +367,3 @@ class Limits(AddonLimits, ClusterLimits, NodeLimits, RollLimits):
     def list_keys(cls) -> tuple[str, ...]:
         """Return the keys that the inventory's `limits:` table may have."""
         return tuple(field.name for field in fields(cls))
-
-    @classmethod
-    def list_integer_keys(cls) -> frozenset[str]:
-        """Return the keys whose values must be integers."""
-        return frozenset(field.name for field in fields(cls) if isinstance(field.default, int))

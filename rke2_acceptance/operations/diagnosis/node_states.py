@@ -11,7 +11,8 @@ from rke2_acceptance.cluster.inventory.cluster import Role
 from rke2_acceptance.cluster.queries.host.units import Units
 from rke2_acceptance.cluster.queries.kube.lists import get_nodes
 from rke2_acceptance.cluster.queries.query import or_unknown, run_query
-from rke2_acceptance.cluster.queries.results import Unknown
+from rke2_acceptance.cluster.queries.results import ParseError, Unknown
+from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.components.etcd.members import EtcdMetrics
 from rke2_acceptance.components.etcd.start_hazards import ServerStarts
 from rke2_acceptance.operations.disruption.control_plane import check_api_server_ready
@@ -29,7 +30,7 @@ T = TypeVar("T")
 
 
 def ask_each(ctx: Context, questions: Mapping[K, Callable[[], Query[T]]]) -> dict[K, T | None]:
-    """Run the queries in shared rounds. One with any error gives None, and hides no other."""
+    """Run the queries in shared rounds. One that cannot tell gives None, and hides no other."""
 
     def ask(keys: Sequence[K]) -> Query[dict[K, T | None]]:
         results = yield [or_unknown(questions[key]()) for key in keys]
@@ -39,11 +40,11 @@ def ask_each(ctx: Context, questions: Mapping[K, Callable[[], Query[T]]]) -> dic
         }
 
     answers: dict[K, T | None] = dict.fromkeys(questions)
-    with suppress(Exception):
+    with suppress(InconclusiveError, ParseError):
         return run_query(ctx.client, ask(list(questions)))
     # The error has ended all of them, but what they have received is cached.
     for key in questions:
-        with suppress(Exception):
+        with suppress(InconclusiveError, ParseError):
             answers |= run_query(ctx.client, ask([key]))
     return answers
 
@@ -86,7 +87,7 @@ class NodeStates:
         others = (node for node in running if node.runs_etcd and node not in working)
         voters = self.ask(self._follows_leader, others)
         agents = [node for node in running if node.role is Role.WORKER]
-        with suppress(Exception):
+        with suppress(InconclusiveError, ParseError):
             known = get_nodes(self.ctx) if agents else {}
             agents = [node for node in agents if node.name in known and known[node.name].is_ready]
         return [*working, *(server for server in voters if voters[server]), *agents]

@@ -7,7 +7,9 @@ from typing import TYPE_CHECKING, Final
 
 from rke2_acceptance.cluster.queries.finding_catalog import list_repair_steps
 from rke2_acceptance.cluster.queries.findings import Level, Urgency
+from rke2_acceptance.cluster.queries.results import ParseError
 from rke2_acceptance.common.findings.repairs import Effect
+from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.components.secrets.encryption import (
     STABLE_ROTATION_STAGES,
     Encryption,
@@ -29,7 +31,7 @@ def select_failures(ctx: HealthContext, findings: Iterable[Finding]) -> list[Fin
     """Return those of a check's findings that come before a stop."""
     selected = []
     for finding in findings:
-        with suppress(Exception):
+        with suppress(InconclusiveError, ParseError):
             if finding.level is Level.FAIL and (failure := _explain_failure(ctx, finding)):
                 selected.append(failure)
     return selected

@@ -4,12 +4,13 @@ import re
 from collections.abc import Iterable
 from contextlib import suppress
 from dataclasses import replace
-from typing import Any, Final
+from typing import Any, Final, Self
 
 import msgspec
 
 from rke2_acceptance.cluster.queries.findings import Finding, Fix
 from rke2_acceptance.common.findings.repairs import Effect
+from rke2_acceptance.common.findings.verdicts import describe_bug
 from rke2_acceptance.records.applylog.legacy_text import infer_explained_nodes
 from rke2_acceptance.records.applylog.record import (
     GateRecord,
@@ -52,6 +53,7 @@ class Explanation(msgspec.Struct, frozen=True, omit_defaults=True):
         server: The node whose etcd or API server is at the end of `chain`, if one is.
         is_waiting: Whether `chain` ends at a pod that only waits, while another pod of its
             namespace crashes. Such an explanation is shown after the others.
+        shows_bug: Whether an unexpected error has ended the examination. `examined` names it.
     """
 
     node: str
@@ -69,6 +71,13 @@ class Explanation(msgspec.Struct, frozen=True, omit_defaults=True):
     failed_node: str = ""
     server: str = ""
     is_waiting: bool = False
+    shows_bug: bool = False
+
+    @classmethod
+    def from_bug(cls, node: str, error: Exception, chain: tuple[str, ...] = ()) -> Self:
+        """Return the explanation for an examination that an unexpected error has ended."""
+        note = f"not examined: {describe_bug(error)}"
+        return cls(node, examined=(note,), chain=chain, shows_bug=True)
 
     @property
     def shared_suspect(self) -> str:

@@ -10,26 +10,15 @@ from contextlib import contextmanager
 from contextvars import ContextVar
 from typing import TYPE_CHECKING, Final
 
-from rke2_acceptance.session.arguments.options import PREFIXED_OPTIONS, add_prefixes
+from rke2_acceptance.session.arguments.options import (
+    KUBECONFIG_OPTIONS,
+    PREFIXED_OPTIONS,
+    add_prefixes,
+)
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Iterator
 
-_SHAREABLE: Final = frozenset(
-    {
-        *("--check", "--skip-check", "--fail-on", "--format", "--json", "--prometheus"),
-        *("--webhook-file", "--scheduled", "--deadline", "--wait", "--allow-skips"),
-        *("--backup-file", "--network-image", "--snapshot", "--server", "--rollback"),
-        *("--installer", "--save-to", "--off", "--back", "--destroyed", "--replace"),
-        *("--resume", "--no-wait", "--parallel", "--snapshot-copy", "--token-file", "--checks"),
-        *("--no-checks", "--network", "--no-network", "--to", "--kind", "--node", "--drain"),
-        *("--accept", "--skip", "--reason"),
-    }
-)
-"""The options that the subcommands of release 0.4 took even if the user had defined them.
-
-Never add to them: a user's own option, such as `--kubeconfig`, would start to affect the suite.
-"""
 _SUBCOMMAND_OPTIONS: Final[ContextVar[frozenset[str]]] = ContextVar(
     "subcommand_options", default=frozenset()
 )
@@ -38,7 +27,8 @@ _SUBCOMMAND_OPTIONS: Final[ContextVar[frozenset[str]]] = ContextVar(
 @contextmanager
 def sharing_options(names: Iterable[str]) -> Iterator[None]:
     """Declare the options of the subcommand that runs during the block."""
-    shared = _SHAREABLE.intersection(names)
+    # A user's own `--kubeconfig` must never choose the cluster that the suite checks.
+    shared = frozenset(names).intersection(PREFIXED_OPTIONS).difference(KUBECONFIG_OPTIONS)
     # Every subcommand with such options takes `--allow-skips`, although its help may not list it.
     token = _SUBCOMMAND_OPTIONS.set(shared | {"--allow-skips"} if shared else shared)
     try:

@@ -19,7 +19,7 @@ def test_each_limit_has_a_source_and_a_positive_default():
 
 def test_counts_are_integers():
     counted = {"parallel_commands", "read_cap_bytes", "evidence_cap_bytes", "hubble_last"}
-    assert Limits.list_integer_keys() >= counted
+    assert all(isinstance(getattr(Limits(), key), int) for key in counted)
 
 
 def test_each_limit_is_used():

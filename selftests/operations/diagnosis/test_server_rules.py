@@ -146,6 +146,31 @@ def advise_after_examination(lab, steps, where):
     return filtered.fix
 
 
+def raise_bug(*_arguments, **_options):
+    raise TypeError("a line of a log")
+
+
+@pytest.mark.parametrize(
+    "target",
+    [
+        "components.etcd.clusters.EtcdClusters.running",
+        "components.nodes.restore_guard.RestoreGuards.is_any_guarded",
+        "components.etcd.start_hazards.ServerStarts.list_questions",
+        "operations.diagnosis.stop_obstacles._find_obstacle",
+    ],
+)
+def test_a_bug_in_the_survey_withholds_the_step_and_is_shown(lab, monkeypatch, target):
+    look = Fix("Read the journal.", Effect.HARMLESS)
+    finding = Finding("broken", where=SECOND, fix=[look, CORRECTION, RESTART])
+    assert RESTART in advise(lab, finding.fix, SECOND)
+    monkeypatch.setattr(f"rke2_acceptance.{target}", raise_bug)
+    # The second finding must not rely on what the first one has left unmeasured.
+    for filtered in filter_findings([finding, finding], create_context(lab)):
+        notice, *steps = filtered.fix
+        assert notice.endswith("a bug in this suite, please report it (TypeError).")
+        assert (filtered.observed, steps) == ("broken", [look])
+
+
 def test_every_effect_and_every_question_is_tried():
     effects = {effect for steps in STARTS.values() for step in steps for effect in step.effects}
     assert effects >= NODE_STOPS | RKE2_STARTS

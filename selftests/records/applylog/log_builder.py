@@ -25,6 +25,14 @@ def build_record(key, verdict=Verdict.PASS, summary="as the runbook asks", **mor
     )
 
 
+def build_log_state(lines):
+    """Return the state that results from these lines."""
+    log = LogState()
+    for line in lines:
+        log.add_line(line)
+    return log
+
+
 @dataclass
 class LogBuilder:
     lines: list[LogLine] = field(default_factory=list)
@@ -32,7 +40,7 @@ class LogBuilder:
 
     @property
     def log(self):
-        return LogState.from_lines(self.lines)
+        return build_log_state(self.lines)
 
     def add(self, kind, run="one", **fields):
         head = self.lines[-1].head if self.lines else EMPTY_HEAD

@@ -14,9 +14,10 @@ from rke2_acceptance.records.applylog.health import compact
 from rke2_acceptance.records.applylog.ledger import Ledger
 from rke2_acceptance.records.applylog.record import LineKind
 from rke2_acceptance.records.applylog.state import checkpoint
-from rke2_acceptance.records.applylog.state.log_state import LogReader, LogState
+from rke2_acceptance.records.applylog.state.log_state import LogReader
 from rke2_acceptance.records.report import command
 from rke2_acceptance.records.report.pages import render
+from selftests.records.applylog.log_builder import build_log_state
 from selftests.records.monitoring.results import DISK, NOW, record
 
 VALUES = st.recursive(
@@ -32,7 +33,7 @@ def write_log(reports, runs=7):
 
 
 def read_whole_log(folder):
-    return LogState.from_lines(chain.read_log_lines(folder))
+    return build_log_state(chain.read_log_lines(folder))
 
 
 def read_from_checkpoint(folder):
@@ -68,11 +69,11 @@ def test_compact_runs_extend_the_trends_and_keep_when_a_finding_began(tmp_path):
     folder = write_log(tmp_path)
     stored = list(chain.read_log_lines(folder))
     assert sum(line.kind is LineKind.CHECK for line in stored) == 2
-    log = LogState.from_lines(stored)
+    log = build_log_state(stored)
     history = log.health.get(None, "H11")
     assert len({value for _, value in history.trends["disk_free rke-cp01"].points}) > 6
     assert [finding.since[:16] for finding in history.findings.values()] == ["2026-01-02T00:00"]
-    assert summarize(log) == summarize(LogState.from_lines(compact.expand_compact_lines(stored)))
+    assert summarize(log) == summarize(build_log_state(compact.expand_compact_lines(stored)))
 
 
 @pytest.mark.thorough

@@ -11,7 +11,6 @@ from rke2_acceptance.common.messages.text import format_age
 from rke2_acceptance.procedures import gates
 from rke2_acceptance.records.applylog.ledger import Ledger
 from rke2_acceptance.records.applylog.record import LineKind
-from rke2_acceptance.records.applylog.state.log_state import LogState
 from rke2_acceptance.records.report.command import main
 from rke2_acceptance.records.report.remaining import format_phase_progress
 from rke2_acceptance.records.standing.commands import add_target_options, get_last_target_options
@@ -20,6 +19,7 @@ from rke2_acceptance.records.standing.remaining import list_remaining_steps
 from selftests.records.applylog.log_builder import (
     NODES,
     LogBuilder,
+    build_log_state,
     get_passing_verdict,
     list_record_keys,
 )
@@ -51,7 +51,7 @@ def start(ledger, command="pytest --lab -m gate_b"):
 
 def next_command(ledger):
     lines = list(ledger.lines())
-    return get_next_step(LogState.from_lines(lines))
+    return get_next_step(build_log_state(lines))
 
 
 def decide_phase(decide, phase, *, drills):
@@ -119,7 +119,7 @@ def test_advice_keeps_the_scenarios_unless_leaving_them_out_is_the_repair(
 ):
     start(ledger, "pytest --lab --scenario=a --scenario b -m gate_b")
     decide("B.3", verdict)
-    log = LogState.from_lines(list(ledger.lines()))
+    log = build_log_state(list(ledger.lines()))
     options = ["--lab", "--scenario=a", "--scenario=b"]
     assert get_last_target_options(log) == (options if is_kept else ["--lab"])
     assert get_last_target_options(log, with_faults=True) == options
@@ -156,7 +156,7 @@ def test_the_next_commands_lead_through_the_whole_runbook():
     standing = compute_standing(story.log)
     announced = [step.step for step in list_remaining_steps(standing, story.log)]
     commands = []
-    while command := get_next_step(LogState.from_lines(story.lines)):
+    while command := get_next_step(build_log_state(story.lines)):
         assert command not in commands
         commands.append(command)
         for gate in list_selected_gates(command):

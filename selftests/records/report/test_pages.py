@@ -12,7 +12,6 @@ from rke2_acceptance.records.applylog.errors import LedgerError
 from rke2_acceptance.records.applylog.ledger import Ledger
 from rke2_acceptance.records.applylog.record import EMPTY_HEAD, LineKind, LogLine
 from rke2_acceptance.records.applylog.state import history
-from rke2_acceptance.records.applylog.state.log_state import LogState
 from rke2_acceptance.records.report import run_summary
 from rke2_acceptance.records.report.pages import evidence, render
 from rke2_acceptance.records.report.pages.evidence import compute_stream_limit
@@ -21,6 +20,7 @@ from rke2_acceptance.records.report.pages.templating import (
     read_asset,
     render_run_page,
 )
+from selftests.records.applylog.log_builder import build_log_state
 
 AT = datetime(2026, 11, 30, 3, 4, 5, tzinfo=UTC)
 IDENTITY = "ab" * 32
@@ -293,7 +293,7 @@ def test_the_largest_run_stays_below_five_megabytes(make_record, text):
         lines.append(line)
         head = line.head
 
-    log, records = LogState.from_lines(lines), history.LoggedRun("one", lines).records
+    log, records = build_log_state(lines), history.LoggedRun("one", lines).records
     page = render_run_page(
         "one",
         log,

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from contextlib import suppress
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Final
 
@@ -117,9 +116,8 @@ class ObjectExaminer:
             # The checks themselves report that the API does not answer.
             return None
         except Exception as error:
-            # An examination must never change a verdict. The message might quote a log.
-            note = f"not examined: a bug in this suite, please report it ({type(error).__name__})"
-            return Explanation(finding.where, examined=(note,), chain=(finding.where,))
+            # An examination must never change a verdict.
+            return Explanation.from_bug(finding.where, error, chain=(finding.where,))
 
     def _follow(self, subjects: Iterable[Subject], visited: list[Subject]) -> list[Step]:
         """Return the chain of the first of these subjects that has failed or leads to a failure."""
@@ -139,9 +137,10 @@ class ObjectExaminer:
     def _examine(self, subject: Subject) -> Step | None:
         """Return the subject's step, or None if it is healthy or cannot be listed."""
         if subject not in self._steps:
-            self._steps[subject] = None
-            with suppress(InconclusiveError, ParseError):
+            try:
                 self._steps[subject] = _examine_subject(self.reader, subject)
+            except (InconclusiveError, ParseError):
+                self._steps[subject] = None
             if self.reader.usage.is_exhausted:
                 self._incomplete.add(subject)
         return self._steps[subject]

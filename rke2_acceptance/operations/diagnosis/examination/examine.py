@@ -12,6 +12,7 @@ from rke2_acceptance.cluster.inventory.cluster import Role
 from rke2_acceptance.cluster.queries.context import Context
 from rke2_acceptance.cluster.queries.prefetch import prefetch
 from rke2_acceptance.cluster.queries.query import run_query
+from rke2_acceptance.cluster.queries.results import ParseError
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.components.nodes.path_lookup import PathLookupClient
 from rke2_acceptance.operations.diagnosis.examination.evidence import query_evidence, query_state
@@ -76,9 +77,11 @@ def examine_nodes(
             if not has_failed(node, None):
                 return None
             reason = summarize_reason(error)
+        except ParseError:
+            reason = "a reply could not be parsed"
         except Exception as error:
-            # An examination must never change a verdict. The message might quote a log.
-            reason = f"a bug in this suite, please report it ({type(error).__name__})"
+            # An examination must never change a verdict.
+            return Explanation.from_bug(node.name, error)
         return Explanation(node.name, examined=(f"its logs could not be read: {reason}",))
 
     ordered = sorted(nodes, key=lambda node: node.role is not Role.CONTROL_PLANE)

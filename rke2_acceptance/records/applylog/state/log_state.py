@@ -9,7 +9,7 @@ from contextlib import nullcontext
 from dataclasses import dataclass, field
 from itertools import takewhile
 from operator import attrgetter
-from typing import TYPE_CHECKING, Self
+from typing import TYPE_CHECKING
 
 from rke2_acceptance.cluster.queries.milestones import (
     BEGIN,
@@ -61,7 +61,7 @@ from rke2_acceptance.records.applylog.state.rolls import RollHistory
 from rke2_acceptance.records.applylog.state.valid_records import ValidRecords
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable
+    from collections.abc import Callable
     from pathlib import Path
 
     from rke2_acceptance.procedures.model.declarations import Declarations
@@ -202,14 +202,6 @@ class LogState:
         self.reports_options: list[str] | None = None  # how `status` has found this log
         self._cluster: LoggedCluster | None = None
         self._declared = "{}"  # the latest declarations, as JSON so that a checkpoint can hold them
-
-    @classmethod
-    def from_lines(cls, lines: Iterable[LogLine]) -> Self:
-        """Return the state that results from these lines."""
-        log = cls()
-        for line in lines:
-            log.add_line(line)
-        return log
 
     def add_line(self, line: LogLine) -> None:
         """Update the state with the next line. A compact line counts as the lines it represents."""

@@ -7,7 +7,7 @@ from rke2_acceptance.common.findings.verdicts import Verdict
 from rke2_acceptance.procedures.rolls.events import EventType, RollEvent
 from rke2_acceptance.procedures.rolls.state import replay_events
 from rke2_acceptance.records.applylog.record import EMPTY_HEAD, GateRecord, LineKind, LogLine
-from rke2_acceptance.records.applylog.state.log_state import LogState
+from selftests.records.applylog.log_builder import build_log_state
 
 OLD, TARGET = "v1.36.3+rke2r1", "v1.36.4+rke2r1"
 NODES = ("rke-cp01", "rke-cp02", "rke-cp03", "rke-platform01", "rke-platform02", "rke-platform03")
@@ -65,7 +65,7 @@ class RollLog:
 
     @property
     def state(self):
-        return LogState.from_lines(self.lines)
+        return build_log_state(self.lines)
 
     def wait(self, **duration):
         self.now += timedelta(**duration)

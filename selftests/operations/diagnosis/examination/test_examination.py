@@ -78,6 +78,16 @@ def test_the_labs_fault_survives_a_restart(lab, name, unit):
 
 
 @pytest.mark.thorough
+def test_a_bug_in_an_examination_is_shown_without_its_message_or_a_repair(lab):
+    with patch(f"{examine_nodes.__module__}.explain_node", side_effect=TypeError("a log line")):
+        explanation = examine(lab)
+    assert explanation.examined == (
+        "not examined: a bug in this suite, please report it (TypeError)",
+    )
+    assert explanation.shows_bug
+    assert not explanation.fix
+
+
 def test_a_clean_stop_is_reported_as_that(lab):
     explanation = examine(lab, fault("server-stopped", node=SERVER))
     assert "stopped cleanly" in explanation.examined[0]

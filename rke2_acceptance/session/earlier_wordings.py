@@ -75,6 +75,7 @@ def _revert_toleration_details(findings: Sequence[Finding]) -> Sequence[Finding]
 REWORDINGS: Final[Mapping[str, Sequence[_Revert]]] = {
     "0.12.0": (
         _revert_toleration_details,
+        Rewording(r"`keepalived -t` reports .+", {"details": ()}),
         Rewording(
             r"(.+ is not valid YAML at line \d+, so RKE2 would not start); found .+",
             {"observed": r"\1"},

@@ -86,6 +86,10 @@ class CauseFinder:
             is_inconclusive=is_inconclusive,
         )
         explanations = self._record(attempt, match.causes, self._causes)
+        has_api_access = self.run.graph.rules.has_api_access(attempt.gate.phase)
+        if has_api_access and any(finding.may_be_effect for finding in match.unexplained):
+            # An empty list says that a cause was searched for, so that the card points to health.
+            attempt.facts.setdefault(CAUSES, [])
         attempt.set_findings(error, match.linked)
         return match.unexplained, explanations
 

@@ -26,6 +26,7 @@ from rke2_acceptance.cluster.queries.findings import (
     Fix,
     Hint,
     combine_findings,
+    name_causes,
 )
 from rke2_acceptance.cluster.queries.json_models import JsonModel, convert_json
 from rke2_acceptance.cluster.queries.query import Observer, Query, query
@@ -43,6 +44,7 @@ from rke2_acceptance.cluster.queries.results import (
     stderr_reason,
 )
 from rke2_acceptance.cluster.queries.subjects import Kind, Subject
+from rke2_acceptance.common.findings.causes import Cause
 from rke2_acceptance.common.findings.repairs import Effect
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.common.messages.text import drop_cut_words, elide_around_error, redact_start
@@ -72,6 +74,7 @@ _VERSION_LINE: Final = re.compile(r"(?P<who>argocd|argocd-server): (?P<version>v
 _LOGGED_OUT: Final = re.compile(
     r'Unauthenticated|server address unspecified|invalid session|configmap "argocd-cm" not found'
 )
+_SERVER_CAUSES: Final = (Cause.POD_DOWN.on("argocd-server"), "G.1 argocd-server")
 _SERVER_DOWN: Final = re.compile(r"Failed to establish connection|cannot find ready pod|dial tcp")
 _TLS_REFUSED: Final = re.compile(r"\bEOF\b|connection reset|handshake")
 # The CLI stores this option with the login, so later commands do not need it.
@@ -209,7 +212,8 @@ class ArgoCdCli(Observer):
         cluster, limits = self.cluster, self.cluster.limits
         command = f"{build_argocd_command(cluster, arguments)} </dev/null"
         request = HostCommand(cluster.admin_host, command, limits.connect + limits.kubectl)
-        output = require_executed((yield request))
+        with name_causes(*_SERVER_CAUSES):
+            output = require_executed((yield request))
         fatal = find_fatal_message(output.stderr_text)
         return replace(output, stderr=fatal.encode(errors="replace")) if fatal else output
 
@@ -282,6 +286,7 @@ class ArgoCdCli(Observer):
                 f"kubectl -n {get_argocd_namespace(self.cluster)} logs deploy/argocd-server "
                 f"--tail=50"
             ),
+            symptom_of=_SERVER_CAUSES,
             may_be_effect=True,
             subjects=[Subject(Kind.COMPONENT, "argocd-server")],
         )

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Final
 
 from rke2_acceptance.cluster.inventory.cluster import Label
 from rke2_acceptance.cluster.queries import commands, json_models
-from rke2_acceptance.cluster.queries.findings import Diagnose, Finding
+from rke2_acceptance.cluster.queries.findings import Diagnose, Finding, name_causes
 from rke2_acceptance.cluster.queries.json_models import JsonModel, as_json, convert_json
 from rke2_acceptance.cluster.queries.kube import objects
 from rke2_acceptance.cluster.queries.kube.model import parse_list_size
@@ -28,6 +28,7 @@ from rke2_acceptance.cluster.queries.results import (
     require_unique,
 )
 from rke2_acceptance.cluster.queries.subjects import Kind, Subject
+from rke2_acceptance.common.findings.causes import Cause
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.common.messages.times import parse_time
 from rke2_acceptance.components.cilium.agents import SHOW_CILIUM_CONFIG
@@ -45,6 +46,7 @@ if TYPE_CHECKING:
     from rke2_acceptance.cluster.queries.kube.model import Reference
     from rke2_acceptance.cluster.queries.kube.pods import Pod
 
+AGENT_CAUSES: Final = (Cause.CILIUM_AGENT.on(), "E.3 {node}")
 _PROBE_PROTOCOLS: Final = ("icmp", "http")
 _ZERO_TIME_PREFIX: Final = "0001-"
 
@@ -66,6 +68,7 @@ def query_agent_health(
                 where=node,
                 expected="expected 1",
                 hint=CILIUM_AGENT.hint,
+                symptom_of=AGENT_CAUSES,
                 may_be_effect=True,
                 subjects=[Subject(Kind.NETWORK, node)],
             )
@@ -74,9 +77,9 @@ def query_agent_health(
         ExecTarget(SYSTEM_NAMESPACE, agent_pods[0], "cilium-agent"),
         cluster.limits.kubectl,
     )
-    output = read_exec_output(
-        (yield agent.build_request("cilium-health", "status", "-o", "json", timeout=timeout))
-    )
+    result = yield agent.build_request("cilium-health", "status", "-o", "json", timeout=timeout)
+    with name_causes(*(cause.format(node=node) for cause in AGENT_CAUSES)):
+        output = read_exec_output(result)
     problem, details = f"exited with status {output.rc}", [excerpt(output.stderr or output.stdout)]
     if output.rc == 0:
         try:

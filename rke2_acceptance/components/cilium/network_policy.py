@@ -174,7 +174,7 @@ def require_reachable_without_policy(attempt: WgetAttempt, server: str) -> None:
                 message,
                 details=[f"http://{server}: {attempt.message}"],
                 hint=hint,
-                symptom_of=causes,
+                symptom_of=[*causes, Cause.CILIUM_AGENT, Cause.TUNNEL_BLOCKED],
                 identity=[f"{message}: {attempt.message}"],
                 may_be_effect=True,
             )
@@ -232,7 +232,13 @@ def require_policy_drop(flows: Flows, pod: ExecTarget) -> None:
             *flows.gaps,
         ]
         message = "the probe timed out, but Hubble shows no flow that the policy dropped"
-        finding = Finding(message, details=details, hint=Hint("check Hubble itself (D2.hubble)"))
+        finding = Finding(
+            message,
+            details=details,
+            hint=Hint("check Hubble itself (D2.hubble)"),
+            symptom_of=[Cause.HUBBLE_RELAY],
+            may_be_effect=True,
+        )
         raise InconclusiveError(identify(finding, [details[0], *flows.missing_nodes]))
 
 

@@ -193,11 +193,18 @@ class Releases:
                 path.append(f"the latest release of v{target.major}.{minor}{suffix}")
                 continue
             if etcd and (step := self._find_etcd_step(current, release, etcd)):
-                path.append(str(step))
-            path.append(str(release))
+                path.append(self._describe_step(step))
+            path.append(str(target) if release == target else self._describe_step(release))
             current = release
             etcd = etcd and self.get_etcd(release)
         return path
+
+    def _describe_step(self, release: Rke2Version) -> str:
+        """Return a release on the way to the target, with any patch that is newer than the data."""
+        # A later release that is known was passed over for a reason, such as being only for Prime.
+        if any(row.last > release for row in self.releases if row.last.minor == release.minor):
+            return str(release)
+        return f"the latest v{release.major}.{release.minor}, at least {release}"
 
     def _find_etcd_step(
         self, current: Rke2Version, target: Rke2Version, etcd: EtcdVersion

@@ -142,7 +142,8 @@ def build_broken_log_error(folder: Path, reason: str) -> LedgerError:
         )
     return LedgerError(
         f"{folder / LOG_FILE} cannot be trusted: {reason}. Run `{verify}`, "
-        "then move the directory aside as evidence. The next run starts a new log"
+        "then move its directory out of the reports directory, and keep it as evidence. "
+        "The next run starts a new log"
     )
 
 

@@ -31,7 +31,7 @@ from rke2_acceptance.records.report.evidence_order import (
     classify_evidence,
     order_by_evidence,
 )
-from rke2_acceptance.records.report.explanations import explain_gate_rows
+from rke2_acceptance.records.report.explanations import NO_SUSPECT, explain_gate_rows
 from rke2_acceptance.records.report.findings import (
     HINT_LABELS,
     SameElsewhereRow,
@@ -389,6 +389,9 @@ def _build_failure_card(
     rows = explain_gate_rows(rows, records)
     if _shows_cause(records, Cause.ENDPOINT_DOWN) and not any(map(rows.get, HINT_LABELS)):
         rows["diagnose"] = ["on each server: sudo journalctl -u rke2-server -n 50"]
+    has_lead = rows.get("fix") or rows.get("suspect", [NO_SUSPECT]) not in ([], [NO_SUSPECT])
+    if first.facts.get(CAUSES) == [] and not has_lead:
+        rows["diagnose"] = [*rows.get("diagnose", []), format_command("-m", "health")]
     if problem.symptoms:
         gate_count = len({record.gate for record in listed_records})
         gate_names = f"{gate_count} gates" if gate_count > _MAX_NAMED_GATES else gate_names

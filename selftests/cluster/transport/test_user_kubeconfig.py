@@ -133,6 +133,11 @@ def test_a_cluster_that_cannot_be_used_is_refused(site, cluster, message):
     assert message in get_refusal(site.write_kubeconfig(cluster))
 
 
+def test_a_field_that_resembles_no_known_one_is_ignored(site):
+    path = site.write_kubeconfig({"api-version": "v1"}, {"exec": PLUGIN | {"cwd": "/"}, "id": "7"})
+    assert load_user_kubeconfig(str(path), None, len).settings.verify
+
+
 @pytest.mark.parametrize(
     ("user", "message"),
     [
@@ -140,7 +145,7 @@ def test_a_cluster_that_cannot_be_used_is_refused(site, cluster, message):
         ({"token": TOKEN, "auth-provider": {"name": "oidc"}}, "logs in with an `auth-provider`"),
         ({"token": TOKEN, "as-user": "hush"}, "the field `as-user` in its user"),
         ({"token-file": "hush"}, "the field `token-file` in its user"),
-        ({"token": TOKEN, "hush4ttq9zw8": "x"}, "a field with an unusual name"),
+        ({"token": TOKEN, "token hush4": "x"}, "a field with an unusual name"),
         ({"token": 12345678}, "the field `token` in its user must be a string"),
         ({"token": "hush\nA: b"}, "`token` has a line break"),
         ({"token": "hush\0"}, "must be valid text"),
@@ -163,7 +168,7 @@ def test_a_cluster_that_cannot_be_used_is_refused(site, cluster, message):
         ({"exec": PLUGIN | {"apiVersion": f"{V1}alpha1"}}, "`apiVersion` in its `exec`"),
         ({"exec": PLUGIN | {"apiVersion": V1}}, "`interactiveMode`"),
         ({"exec": PLUGIN | {"command": ""}}, "has no `command`"),
-        ({"exec": PLUGIN | {"cwd": "hush"}}, "the field `cwd` in its `exec`"),
+        ({"exec": PLUGIN | {"arg": "hush"}}, "the field `arg` in its `exec`"),
         ({"exec": PLUGIN | {"env": [{"value": "hush"}]}}, "has no valid `name`"),
         ({"exec": PLUGIN | {"env": [{"name": "A", "valueFrom": "hush"}]}}, "`valueFrom`"),
     ],

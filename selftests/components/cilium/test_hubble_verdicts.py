@@ -10,6 +10,7 @@ from msgspec import structs
 from rke2_acceptance.cluster.queries.kube.nodes import parse_nodes
 from rke2_acceptance.cluster.queries.polling import poll_until
 from rke2_acceptance.cluster.queries.requests import HostCommand
+from rke2_acceptance.common.findings.causes import Cause
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.components.cilium.hubble import (
     PORT_FORWARD_FAILED_STATUS,
@@ -225,3 +226,10 @@ def test_a_forbidden_port_forward_is_not_blamed_on_the_relay():
     stderr = "error upgrading connection: pods is forbidden"
     with pytest.raises(InconclusiveError, match="auth can-i create pods"):
         hubble(rc=PORT_FORWARD_FAILED_STATUS, stderr=stderr).recent_flows()
+
+
+@pytest.mark.parametrize("query", ["status", "recent_flows"])
+def test_a_failed_query_names_the_relay_as_its_cause(query):
+    with pytest.raises(InconclusiveError) as error:
+        getattr(hubble(stderr="connection refused", rc=1), query)()
+    assert Cause.HUBBLE_RELAY in str(error.value).symptom_of

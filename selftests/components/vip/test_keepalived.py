@@ -138,6 +138,17 @@ def test_an_ignored_option_warns_unless_the_design_needs_it(message, verdict):
     assert ("remarks" in outcome.facts) is (verdict == "PASS")
 
 
+def test_a_harmful_line_is_quoted_with_all_the_others():
+    cause = "(Line 12) Unable to set default user for vrrp script check_rke2_api - removing"
+    effect = "(Line 31) (VI_1) track script check_rke2_api not found, ignoring..."
+    world = healthy()
+    command = "sudo -n keepalived -t -f /etc/keepalived/keepalived.conf"
+    world.say(CP, command, Reply(stderr=f"{cause}\n(Line 9) auth_pass hunter2\n{effect}\n", rc=5))
+    outcome = run_gate(world, "B.7").expect("FAIL", cause)
+    assert effect in outcome.text
+    assert "hunter2" not in outcome.text
+
+
 @pytest.mark.parametrize(("member", "verdict"), [("VI_1", "PASS"), ("VI_2", "FAIL")])
 def test_the_sync_group_of_the_instance_may_track_the_script(member, verdict):
     group = f"vrrp_sync_group G {{\ngroup {{ {member} }}\ntrack_script {{ check_rke2_api }}\n}}\n"

@@ -229,6 +229,16 @@ CASES = {
         None,
         reply(WORKER, "--version", "rke2 version v1.36.3-rc2+rke2r1 (a)\n"),
     ),
+    "ignored keepalived line": (
+        "H24",
+        None,
+        reply(SERVER, "keepalived -t", rc=5, stderr="(Line 6) vrrp_garp_interval '0' is invalid"),
+    ),
+    "dropped check script": (
+        "H24.configuration",
+        "FAIL",
+        reply(SERVER, "keepalived -t", rc=5, stderr="(VI_1) track script a not found, ignoring..."),
+    ),
     "nopreempt": ("H24.configuration", "FAIL", fault("keepalived-nopreempt", node=SERVER)),
     "no encryption": ("H29.encryption", "FAIL", fault("encryption", enabled=False)),
     "configured secretbox": ("H29", None, use_secretbox, *SECRETBOX, NO_NODE_ARGS),

@@ -13,7 +13,8 @@ from rke2_acceptance.cluster.queries.findings import Finding
 from rke2_acceptance.common.findings.causes import IF_INCONCLUSIVE, Cause
 from rke2_acceptance.common.findings.repairs import END_THE_SPLIT
 from rke2_acceptance.common.findings.verdicts import CheckFailedError, InconclusiveError, Verdict
-from rke2_acceptance.operations.diagnosis.examination.keepalived_log import find_keepalived_error
+from rke2_acceptance.components.nodes.journal import LogEntry
+from rke2_acceptance.components.vip.fault_state import find_exit_reason
 from rke2_acceptance.procedures.gates import GATES, get_gate, select_procedure
 from rke2_acceptance.records.applylog.record import GateRecord
 from rke2_acceptance.records.applylog.state.log_state import LogState
@@ -399,9 +400,15 @@ def test_the_card_of_a_missing_vip_quotes_a_running_keepalived(run_gates):
     assert "Netlink reports eth9 down" in get_text(card)
 
 
+def test_a_gate_that_finds_no_cause_points_to_health(run_gates):
+    refused = reply("*", "argocd.* version", rc=20, stderr="connection refused")
+    (card,) = run_gates(["G.2"], changes=[refused])
+    assert "health" in card.rows["diagnose"][-1]
+
+
 def test_the_card_quotes_the_journal_of_keepalived(run_gates):
     line = '{"__REALTIME_TIMESTAMP":"1","MESSAGE":"(VI_1) interface eth9 doesn\'t exist"}\n'
-    journal = reply("rke-cp01", "journalctl -u keepalived", line)
+    journal = reply("rke-cp01", "journalctl -b -u keepalived", line)
     (card,) = run_gates(["B.2"], {"keepalived-failed": "rke-cp01"}, changes=[journal])
     assert "its journal: (VI_1) interface eth9 doesn't exist" in get_text(card)
 
@@ -425,7 +432,7 @@ def test_the_card_quotes_the_journal_of_keepalived(run_gates):
     ],
 )
 def test_the_decisive_line_of_keepalived_is_from_its_latest_start(lines, decisive):
-    assert find_keepalived_error(lines) == lines[decisive]
+    assert find_exit_reason([LogEntry(0, line) for line in lines]) == lines[decisive]
 
 
 @pytest.mark.parametrize(

@@ -200,7 +200,7 @@ address-not-on-host:
   match: ['bind: cannot assign requested address', 'node ip: \S+ not found in the host', 'failed to find interface with specified node ip']
   meaning: '{program} is set to use an address that the host does not have'
   diagnose: ip addr
-  repair: Give the host its address back, or correct `node-ip` and `bind-address`. An etcd member has to keep its address.
+  repair: Give the host its address back, or correct `node-ip` and `bind-address`. An etcd member cannot change its address, so to keep a new one, follow "Replacing a node" in docs/preflight.md.
   effects: [harmless]
   edits: in-part
   source: kubernetes/kubernetes:pkg/kubelet/kubelet_node_status.go

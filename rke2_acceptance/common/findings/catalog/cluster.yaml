@@ -847,7 +847,9 @@ H37.role:
 H37.address:
   policy: []
   meaning: A node's address does not match the inventory.
-  repair: Update the inventory, or give the node its address back and pin it with `node-ip`.
+  repair: >-
+    Update the inventory, or give the node its address back and pin it with `node-ip`. To keep the
+    new address of an etcd member, follow "Replacing a node" in docs/preflight.md.
   effects: [harmless]
   edits: in-part
 

@@ -27,6 +27,7 @@ from rke2_acceptance.cluster.queries.results import (
     require_success,
     value_or_unknown,
 )
+from rke2_acceptance.common.findings.causes import Cause
 from rke2_acceptance.common.findings.repairs import Effect
 from rke2_acceptance.components.ceph.inventory_keys import (
     list_node_monitor_pairs,
@@ -380,6 +381,7 @@ def check_no_rp_filter_drops(
                 where=where,
                 details=[f"to {where}"] if where else [],
                 hint=Diagnose("check F1.ping"),
+                symptom_of=[Cause.GATEWAY_DOWN, "F1.gw", "F1.ping"],
                 may_be_effect=True,
             )
         )

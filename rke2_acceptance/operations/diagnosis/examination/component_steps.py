@@ -11,11 +11,10 @@ from rke2_acceptance.cluster.queries.known_causes import Log
 from rke2_acceptance.cluster.queries.secrets import without_traceback
 from rke2_acceptance.common.findings.repairs import Effect
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
-from rke2_acceptance.components.vip.fault_state import find_last_states
+from rke2_acceptance.components.vip.fault_state import find_exit_reason, find_last_states
 from rke2_acceptance.components.vip.vip import Vip
 from rke2_acceptance.operations.diagnosis.causes import workload_cause
 from rke2_acceptance.operations.diagnosis.examination.explain import summarize_reason
-from rke2_acceptance.operations.diagnosis.examination.keepalived_log import find_keepalived_error
 from rke2_acceptance.operations.diagnosis.examination.log_reader import parse_log
 from rke2_acceptance.operations.diagnosis.examination.reduction import (
     RECENT_SECONDS,
@@ -157,7 +156,7 @@ def examine_keepalived(reader: ObjectReader, node: str) -> Step:
     entries = parse_log(Log.JOURNAL, log.text.encode())
     texts = [entry.text or "" for entry in entries]
     has_exited = any(map(_KEEPALIVED_EXIT.search, texts[-_KEEPALIVED_EXIT_LINES:]))
-    if has_exited and (reason := find_keepalived_error(texts)):
+    if has_exited and (reason := find_exit_reason(entries)):
         lines = [DecisiveLine(Log.MESSAGE, format_quote(reason), Strength.ERROR, None, 0)]
     else:
         lines = reduce_keepalived_journal(entries, reader.ctx.now.timestamp())

@@ -39,6 +39,8 @@ from rke2_acceptance.components.nodes.listeners import LOOPBACK
 from rke2_acceptance.components.nodes.server_ports import ServerPort, describe_blocked_port
 from rke2_acceptance.components.nodes.unlisted import find_aliases
 from rke2_acceptance.components.pods import system_components as pods
+from rke2_acceptance.components.vip.fault_state import find_exit_reason
+from rke2_acceptance.components.vip.keepalived import Keepalived
 from rke2_acceptance.components.vip.vip import Vip, VipStatus
 from rke2_acceptance.operations.diagnosis.examination.host_faults import (
     build_lost_founder_finding,
@@ -46,7 +48,6 @@ from rke2_acceptance.operations.diagnosis.examination.host_faults import (
     build_silent_kubelet_finding,
     query_gateway_fault,
 )
-from rke2_acceptance.operations.diagnosis.examination.keepalived_log import query_keepalived_error
 from rke2_acceptance.operations.diagnosis.examination.log_reader import format_log_command
 
 if TYPE_CHECKING:
@@ -401,8 +402,9 @@ def _add_keepalived_cause(causes: Causes, ctx: Context, host: _HostState) -> Que
         finding = Finding(state, where=name, code=Cause.KEEPALIVED_ABSENT, hint=hint)
         causes.add(finding, Cause.KEEPALIVED_DOWN.on(name), symptom_of=[Cause.RKE2_ABSENT.on(name)])
         return
-    line = yield or_unknown(query_keepalived_error(ctx, host.node))
-    details = [f"its journal: {line}"] if line and isinstance(line, str) else []
+    journal = yield or_unknown(ctx.query(Keepalived).journal.subquery(host.node, secret=True))
+    line = "" if isinstance(journal, Unknown) else find_exit_reason(journal)
+    details = [f"its journal: {sanitize(line, _MAX_TEXT_LENGTH)}"] if line else []
     start = f"`{'sudo ' if host.node.login.sudo else ''}systemctl start keepalived`"
     if unit.active == "inactive" and not details:
         step = f"Find out whether it is meant to be off. If not, run {start} there."

@@ -83,6 +83,8 @@ def examine_restarts(reader: ObjectReader, name: str) -> Step:
 
     pods = sorted(reader.pods_by_workload.get(name, ()), key=count_restarts, reverse=True)
     restarted = list(filter(count_restarts, pods))
+    # An evicted pod keeps its restarts long after it has been replaced.
+    restarted = [pod for pod in restarted if not pod.finished] or restarted
     leads = [*lead_to_pods(reader, restarted), *(Subject(Kind.POD, str(pod)) for pod in restarted)]
     return Step("", has_failed=False, leads=leads)
 

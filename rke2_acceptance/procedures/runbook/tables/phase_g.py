@@ -40,7 +40,6 @@ GATES: tuple[Gate, ...] = (
         ),
         acceptable=True,
         keeps_history=False,
-        causes_if_inconclusive=symptoms.ARGOCD_SERVER,
     ),
     Gate(
         id="G.3",
@@ -94,7 +93,6 @@ GATES: tuple[Gate, ...] = (
         acceptable=True,
         keeps_history=False,
         symptom_of=(Cause.GATEWAY_DOWN,),
-        causes_if_inconclusive=symptoms.ARGOCD_SERVER,
     ),
     Gate(
         id="G.6",
@@ -110,7 +108,6 @@ GATES: tuple[Gate, ...] = (
         ),
         acceptable=True,
         keeps_history=False,
-        causes_if_inconclusive=symptoms.ARGOCD_CONTROLLER,
     ),
     Gate(
         id="G.7",

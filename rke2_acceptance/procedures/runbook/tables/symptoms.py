@@ -21,21 +21,15 @@ POD: Final = (*STATIC_POD, Cause.CILIUM_AGENT.on(), Cause.CILIUM_ABSENT)
 HUBBLE: Final = (Cause.HUBBLE_RELAY, *AGENT)
 CEPH_ROUTE: Final = (Cause.GATEWAY_DOWN, "F1.gw", "F1.c", "F1.f {node}")
 CEPH_PATH: Final = (*CEPH_ROUTE, "F1.ping {node}")
-ARGOCD_SERVER: Final = (Cause.POD_DOWN.on("argocd-server"), "G.1 argocd-server")
-ARGOCD_CONTROLLER: Final = (
-    Cause.POD_DOWN.on("argocd-application-controller"),
-    "G.1 argocd-application-controller",
-)
 
 _FAILED_QUERY: Final = (Cause.QUERY_FAILS.on(), Cause.UNREGISTERED.on(), Cause.ENDPOINT_DOWN)
 
 
 def list_possible_causes(gate: Gate) -> tuple[str, ...]:
     """Return the causes in the gate's entry, and those that can explain any gate of its kind."""
-    if_inconclusive = gate.causes_if_inconclusive
-    if gate.uses_api and gate.phase is not Phase.ZERO and not gate.drill:
-        if_inconclusive += _FAILED_QUERY
-    causes = gate.symptom_of
-    if not gate.drill:
-        causes = (Cause.UNREACHABLE.on(), *causes)
-    return (*causes, *(IF_INCONCLUSIVE + name for name in if_inconclusive))
+    if gate.drill:
+        return gate.symptom_of
+    causes = (Cause.UNREACHABLE.on(), *gate.symptom_of)
+    if gate.uses_api and gate.phase is not Phase.ZERO:
+        return (*causes, *(IF_INCONCLUSIVE + name for name in _FAILED_QUERY))
+    return causes

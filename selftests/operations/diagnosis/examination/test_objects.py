@@ -1,8 +1,9 @@
 """The first card names the cause of a failed pod, workload, chart or claim."""
 
 import json
+from datetime import UTC, datetime
 from types import SimpleNamespace
-from unittest.mock import patch
+from unittest.mock import MagicMock, patch
 
 import pytest
 
@@ -12,6 +13,7 @@ from rke2_acceptance.cluster.queries.results import withhold_user_fields
 from rke2_acceptance.common.findings.verdicts import CheckFailedError
 from rke2_acceptance.lab.components.rolls.charts import rerun_chart_jobs
 from rke2_acceptance.operations.diagnosis.examination import object_reader
+from rke2_acceptance.operations.diagnosis.examination.workload_steps import examine_restarts
 from rke2_acceptance.operations.health.registry import require_health_check
 from rke2_acceptance.procedures.gates import Phase
 from rke2_acceptance.records.applylog.explanations import get_explanations
@@ -569,3 +571,16 @@ def test_gates_and_rolls_give_the_same_explanation(tmp_path, command):
     text = " ".join(text.split())
     assert f"(coredns): {ERROR}" in text
     assert "Corefile" not in text
+
+
+@pytest.mark.parametrize(("is_replaced", "examined"), [(True, "shop/new"), (False, "shop/old")])
+def test_a_loop_leads_to_an_evicted_pod_only_if_no_other_has_restarted(is_replaced, examined):
+    def build_pod(name, restarts, *, finished):
+        containers = [SimpleNamespace(restart_count=restarts)]
+        state = {"finished": finished, "ready": not finished, "since": datetime.now(UTC)}
+        return MagicMock(containers=containers, __str__=lambda _: name, **state)
+
+    old = build_pod("shop/old", 50, finished=True)
+    new = build_pod("shop/new", 9 if is_replaced else 0, finished=False)
+    reader = SimpleNamespace(pods_by_workload={"shop/web": [old, new]}, nodes={})
+    assert {lead.name for lead in examine_restarts(reader, "shop/web").leads} == {examined}

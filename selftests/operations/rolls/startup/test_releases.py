@@ -20,6 +20,10 @@ def version(text):
     return Rke2Version.parse(f"v1.{text}" if "+" in text else f"v1.{text}+rke2r1")
 
 
+def list_releases(path):
+    return [Rke2Version.parse(step.split()[-1]) for step in path]
+
+
 def test_the_rows_are_in_order_and_have_sources():
     assert all(row.first <= row.last for row in RELEASES.releases)
     assert all(row.first.minor == row.last.minor for row in RELEASES.releases)
@@ -63,7 +67,15 @@ def test_the_path_to_a_target(current, target, steps):
     path = RELEASES.plan_path(
         version(current), version(target), RELEASES.get_etcd(version(current))
     )
-    assert path == [str(version(step)) for step in (*steps, target)]
+    assert list_releases(path) == [version(step) for step in (*steps, target)]
+
+
+def test_a_step_is_the_latest_patch_unless_a_later_one_is_known_to_be_unsuitable():
+    assert RELEASES.plan_path(version("31.4"), version("36.3"), None)[::3] == [
+        "v1.32.13+rke2r1",
+        "the latest v1.35, at least v1.35.7+rke2r1",
+    ]
+    assert RELEASES.plan_path(version("35.1"), version("36.4"), None) == ["v1.36.4+rke2r1"]
 
 
 @pytest.mark.thorough
@@ -71,7 +83,7 @@ def test_every_step_of_every_path_is_allowed():
     known = [row.first for row in RELEASES.releases]
     for start, target in ((a, b) for a in known for b in known if a < b):
         path = RELEASES.plan_path(start, target, RELEASES.get_etcd(start))
-        for old, new in pairwise([start, *map(Rke2Version.parse, path)]):
+        for old, new in pairwise([start, *list_releases(path)]):
             assert old < new
             assert new == target or not RELEASES.is_prime_only(new)
             dropped = RELEASES.find_dropped_crd_version(new)

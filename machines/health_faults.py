@@ -159,9 +159,15 @@ def _follow_nospace_advice(reports: Path) -> None:
         (finding["fix"] for finding in findings if finding["check"] == "H7" and finding["fix"]), []
     )
     defragmented = []
-    for match in filter(None, (re.fullmatch(r"on (\S+): (.+)", step) for step in steps)):
+    definitions: dict[str, str] = {}
+    for match in filter(None, (re.fullmatch(r"on ([^:]+): (.+)", step) for step in steps)):
         node, command = match.groups()
-        login = ("runuser", "--login", topology.SSH_USER, "--command", command)
+        if command.startswith("etcdctl()"):
+            # An operator keeps one shell open, but here each command gets a new one.
+            definitions |= dict.fromkeys(node.split(", "), command)
+            continue
+        script = f"{definitions[node]}\n{command}"
+        login = ("runuser", "--login", topology.SSH_USER, "--command", script)
         Container(topology.get_machine(node)).check_output(*login, timeout=120)
         if command.endswith(" defrag"):
             defragmented.append(node)

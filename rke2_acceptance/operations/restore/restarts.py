@@ -227,7 +227,7 @@ def check_restarted_by_hand(attempt: Attempt, observation: Observation) -> Itera
 def _list_manual_commands(attempt: Attempt, state: NodeState) -> Iterable[str]:
     """Yield the commands that restart an agent's RKE2, and any node's platform."""
     if not state.is_server:
-        yield "sudo systemctl restart rke2-agent"
+        yield "sudo systemctl restart rke2-agent --no-block"
     if state.has_old_script:
         crictl = format_crictl(state.paths.data_dir)
         selector = (

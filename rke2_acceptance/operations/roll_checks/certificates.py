@@ -100,5 +100,9 @@ def check_same_authorities(roll: RollContext) -> Query[Findings]:
 def format_rotation(cluster: Cluster, node: Node) -> str:
     """Return the commands that rotate the node's certificates."""
     unit = get_rke2_unit_name(node).removesuffix(".service")
-    steps = f"systemctl stop {unit}", f"{RKE2} certificate rotate", f"systemctl start {unit}"
+    steps = (
+        f"systemctl stop {unit}",
+        f"{RKE2} certificate rotate",
+        f"systemctl start --no-block {unit}",
+    )
     return "\n".join(format_advice(cluster, node, f"sudo {step}") for step in steps)

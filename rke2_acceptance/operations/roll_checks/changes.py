@@ -70,7 +70,7 @@ def check_node_changed(roll: RollContext) -> Query[Findings]:
         }:
             return ()
         observed = f"has not been restarted: {unit} has no new process"
-        command = f"sudo systemctl restart {unit}"
+        command = f"sudo systemctl restart {unit} --no-block"
     hint = format_advice(roll.cluster, node, command)
     if roll.state.kind is RollKind.CERTIFICATES:
         hint = certificates.format_rotation(roll.cluster, node)

@@ -56,7 +56,7 @@ def check_arguments(roll: RollContext) -> Query[Findings]:
         observed = f"its Node has no readable annotation {ARGUMENTS_ANNOTATION}"
         raise InconclusiveError(Finding(observed, where=node.name)) from None
     running = reduce_settings({get_long_key(key): values for key, values in arguments.items()})
-    restart = format_advice(roll.cluster, node, f"sudo systemctl restart {unit}")
+    restart = format_advice(roll.cluster, node, f"sudo systemctl restart {unit} --no-block")
     return tuple(
         Finding(
             f"{node.name} does not run with the {excerpt(key)} of its configuration files",

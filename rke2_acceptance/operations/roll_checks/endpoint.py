@@ -50,7 +50,9 @@ def check_endpoint(roll: RollContext) -> Query[Findings]:
                 Effect.HARMLESS,
                 edits=Edit.SETTING,
             ),
-            Fix(f"on {node.name}: sudo systemctl restart rke2-server", Effect.STOPS_NODE),
+            Fix(
+                f"on {node.name}: sudo systemctl restart rke2-server --no-block", Effect.STOPS_NODE
+            ),
         ),
     )
     return (finding,)

@@ -85,7 +85,7 @@ def check_rke2_version(roll: RollContext) -> Query[Findings]:
         return ()
     observed = f"{target} is installed, but RKE2 was not restarted: the process is still {process}"
     hint = pending_hint or Fix(
-        f"on {node.name}: sudo systemctl restart {unit.name.removesuffix('.service')}",
+        f"on {node.name}: sudo systemctl restart {unit.name.removesuffix('.service')} --no-block",
         Effect.STOPS_NODE,
     )
     return (Finding(observed, where=node.name, hint=hint, code=code),)

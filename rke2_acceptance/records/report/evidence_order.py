@@ -1,16 +1,19 @@
-"""Orders the cards of gates and of health checks by how much they say about their cause."""
+"""Orders the cards of gates and of health checks by their evidence, and by what they start."""
 
 from __future__ import annotations
 
-from enum import Enum, auto
+from enum import Enum, IntEnum, auto
 from itertools import groupby
 from typing import TYPE_CHECKING, Final, TypeVar
 
 from rke2_acceptance.cluster.queries.finding_codes import FindingCode
 from rke2_acceptance.common.findings.causes import Cause
+from rke2_acceptance.common.findings.repairs import RKE2_STARTS, Effect
+from rke2_acceptance.records.applylog.record import dict_or_empty, list_or_empty
+from rke2_acceptance.records.applylog.step_effects import EFFECTS
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable, Sequence
+    from collections.abc import Callable, Collection, Iterable, Sequence
 
     from rke2_acceptance.cluster.queries.findings import Finding
     from rke2_acceptance.records.applylog.explanations import Explanation
@@ -40,6 +43,46 @@ class Evidence(Enum):
     """It describes a wrong state or setting."""
     ABSENCE = auto()
     """It only says that something is absent or unknown."""
+
+
+class Start(IntEnum):
+    """What a card's repair starts. The cards of one node are shown in this order."""
+
+    NOTHING = auto()
+    RKE2 = auto()
+    OTHER = auto()
+    """keepalived, for example, which may take the VIP before the node's API is ready."""
+
+
+def classify_start(effects: Collection[str]) -> Start:
+    """Return what a repair with these effects starts."""
+    if not RKE2_STARTS.isdisjoint(effects):
+        return Start.RKE2
+    return Start.OTHER if Effect.STARTS in effects else Start.NOTHING
+
+
+def list_logged_effects(row: object) -> list[str]:
+    """Return the effects of all steps of a logged finding or explanation."""
+    steps = list_or_empty(dict_or_empty(row).get(EFFECTS))
+    return [str(effect) for step in steps for effect in list_or_empty(step)]
+
+
+def put_prerequisites_first(cards: Sequence[T], waits_for: Callable[[T, T], bool]) -> list[T]:
+    """Move the cards for which another one waits in front of it, and otherwise keep the order."""
+    ordered: list[T] = []
+    visited: set[int] = set()
+
+    def add(card: T) -> None:
+        visited.add(id(card))
+        for other in cards:
+            if id(other) not in visited and waits_for(card, other):
+                add(other)
+        ordered.append(card)
+
+    for card in cards:
+        if id(card) not in visited:
+            add(card)
+    return ordered
 
 
 def has_own_error(explanations: Iterable[Explanation]) -> bool:

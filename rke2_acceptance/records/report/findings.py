@@ -26,6 +26,7 @@ HINT_LABELS: Final = frozenset({*HINT_TYPES, "next"})
 """The labels under which a card shows hints."""
 
 _HOST_COMMAND_HINT = re.compile(r"([a-z ]+; )?on ([\w.-]+(?:, [\w.-]+)*): (.+)")
+_MAX_ACCEPT_OPTIONS: Final = 3
 
 
 class OmittedRow(str):  # noqa: SLOT000
@@ -70,6 +71,12 @@ def as_list(value: object) -> list[Any]:
 def unique_nonempty(texts: Iterable[str]) -> list[str]:
     """Return the texts in order, without empty ones and duplicates."""
     return list(filter(None, dict.fromkeys(texts)))
+
+
+def split_accept_options(options: Sequence[str]) -> list[Sequence[str]]:
+    """Return the `--accept` options in groups that are short enough for one line each."""
+    starts = range(0, len(options), _MAX_ACCEPT_OPTIONS)
+    return [options[start : start + _MAX_ACCEPT_OPTIONS] for start in starts]
 
 
 def summarize_findings(
@@ -118,21 +125,28 @@ def _merge_similar_findings(findings: Iterable[Finding]) -> dict[str, list[str]]
 
 def _build_hint_rows(findings: Iterable[Finding]) -> dict[str, list[str]]:
     """Return the lines of the hints, grouped under the labels `diagnose`, `fix` and `next`."""
-    by_label: dict[str, list[str]] = {}
+    by_label: dict[str, list[tuple[str, ...]]] = {}
     for finding in findings:
         for label, steps in label_steps(finding).items():
-            by_label.setdefault(label, []).extend(steps)
-    return {label: _merge_host_commands(lines) for label, lines in by_label.items()}
+            by_label.setdefault(label, []).append(tuple(steps))
+    return {label: _merge_host_commands(label, hints) for label, hints in by_label.items()}
 
 
-def _merge_host_commands(lines: Iterable[str]) -> list[str]:
-    """Return the lines, with a command that is advised for several hosts listed once."""
-    by_command: dict[tuple[str, str], list[str]] = {}
-    for line in unique_nonempty(lines):
-        match = _HOST_COMMAND_HINT.fullmatch(line)
-        prefix, where, command = match.groups("") if match else ("", "", line)
-        by_command.setdefault((prefix, command), []).extend(split_names(where))
+def _merge_host_commands(label: str, hints: Iterable[tuple[str, ...]]) -> list[str]:
+    """Return the hints' lines, with a command that is advised for several hosts listed once.
+
+    A repair of several commands is not merged, because each has to follow the one before it.
+    """
+    by_command: dict[tuple[object, str, str], list[str]] = {}
+    for steps in hints:
+        matches = [_HOST_COMMAND_HINT.fullmatch(line) for line in steps]
+        is_sequence = label != "diagnose" and len({match[3] for match in matches if match}) > 1
+        for index, (line, match) in enumerate(zip(steps, matches, strict=True)):
+            prefix, where, command = match.groups("") if match else ("", "", line)
+            position = (steps, index) if is_sequence and match else None
+            by_command.setdefault((position, prefix, command), []).extend(split_names(where))
     return [
         f"{prefix}on {join_abbreviated(unique_nonempty(hosts))}: {command}" if hosts else command
-        for (prefix, command), hosts in by_command.items()
+        for (_, prefix, command), hosts in by_command.items()
+        if command
     ]

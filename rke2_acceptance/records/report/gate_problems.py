@@ -13,7 +13,12 @@ from rke2_acceptance.records.applylog.explanations import CAUSES, EXPLANATIONS, 
 from rke2_acceptance.records.applylog.findings import format_finding_headline, get_record_findings
 from rke2_acceptance.records.applylog.legacy_text import list_finding_entries
 from rke2_acceptance.records.applylog.record import dict_or_empty
-from rke2_acceptance.records.report.evidence_order import has_own_error
+from rke2_acceptance.records.report.evidence_order import (
+    Start,
+    classify_start,
+    has_own_error,
+    list_logged_effects,
+)
 from rke2_acceptance.records.report.findings import as_list
 
 if TYPE_CHECKING:
@@ -44,6 +49,27 @@ class GateProblem:
     def main(self) -> Finding:
         """Return the finding that heads the problem's card."""
         return get_record_findings(self.statements[0])[0]
+
+    @property
+    def failed_nodes(self) -> set[str]:
+        """Return the nodes or objects on which the cause or one of its symptoms is a failure."""
+        return {
+            name
+            for record in (*self.statements, *self.symptoms)
+            if record.verdict is Verdict.FAIL
+            for finding in get_record_findings(record)
+            for name in finding.nodes or split_names(record.node or "")
+        }
+
+    @property
+    def start(self) -> Start:
+        """Return what the repairs of the cause start."""
+        rows = (
+            row
+            for record in self.statements
+            for row in (*list_finding_entries(record), *_list_explanations(record))
+        )
+        return classify_start([effect for row in rows for effect in list_logged_effects(row)])
 
 
 @dataclass(frozen=True, slots=True)

@@ -7,13 +7,18 @@ from dataclasses import dataclass, field
 from functools import partial
 from itertools import dropwhile
 from operator import is_not
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Final
 
-from rke2_acceptance.cluster.queries.findings import Finding, Level
+from rke2_acceptance.cluster.queries.context import node_cause
+from rke2_acceptance.cluster.queries.finding_catalog import list_shown_repair_steps
+from rke2_acceptance.cluster.queries.findings import Finding, Level, Urgency
 from rke2_acceptance.records.report.evidence_order import (
     Evidence,
+    Start,
     classify_evidence,
+    classify_start,
     order_by_evidence,
+    put_prerequisites_first,
 )
 from rke2_acceptance.records.report.explanations import link_to_causes
 
@@ -21,6 +26,10 @@ if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping, Sequence
 
     from rke2_acceptance.records.applylog.explanations import Explanation
+
+_CLUSTER_WIDE_PLACES: Final = frozenset({"cluster", "etcd", "VIP"})
+_API_OUTAGE_CODES: Final = frozenset({"H24.vip", "H35.vip", "H35.down"})
+_UNREACHABLE_CODES: Final = frozenset({"H10.unreachable", "H34.unreachable"})
 
 
 @dataclass(slots=True)
@@ -48,14 +57,24 @@ class Problem:
         """
         return min(finding.rank for finding in (*self.findings, *self.symptoms))
 
+    @property
+    def failed_nodes(self) -> set[str]:
+        """Return the nodes or objects on which the cause or one of its symptoms is a failure."""
+        members = (*self.findings, *self.symptoms)
+        failures = (finding for finding in members if finding.level is Level.FAIL)
+        return {name for finding in failures for name in finding.nodes} - _CLUSTER_WIDE_PLACES
+
 
 def group_by_cause(
-    findings: Iterable[Finding], explanations: Sequence[Explanation] = ()
+    findings: Iterable[Finding],
+    explanations: Sequence[Explanation] = (),
+    logged_effects: Mapping[str, Sequence[str]] | None = None,
 ) -> list[Problem]:
     """Return the problems, most urgent first.
 
     Among equally urgent ones, an object whose error may be only an effect comes later, and a
-    tenant's object comes last. A mere absence follows the errors of its level.
+    tenant's object comes last. A mere absence follows the errors of its level. `logged_effects`
+    has the effects of the repairs by finding id, which findings from the log no longer carry.
     """
     ordered = link_to_causes(sorted(findings, key=lambda finding: finding.rank), explanations)
     by_name: dict[str, Finding] = {}
@@ -88,9 +107,41 @@ def group_by_cause(
         is_obstacle = any(finding.level is Level.UNKNOWN for finding in members)
         return Evidence.STATE if is_obstacle and evidence is Evidence.ABSENCE else evidence
 
-    return order_by_evidence(
+    by_evidence = order_by_evidence(
         by_urgency, severity=lambda problem: problem.main.level, evidence=get_evidence
     )
+    return _order_by_node(by_evidence, logged_effects or {})
+
+
+def _order_by_node(
+    problems: Sequence[Problem], logged_effects: Mapping[str, Sequence[str]]
+) -> list[Problem]:
+    """Put what is broken on a node before a start on that node, and before the API's outage."""
+    nodes = {id(problem): problem.failed_nodes for problem in problems}
+    starts = {id(problem): _classify_start(problem.main, logged_effects) for problem in problems}
+
+    def waits_for(problem: Problem, other: Problem) -> bool:
+        if nodes[id(problem)].isdisjoint(nodes[id(other)]):
+            return False
+        # Such an outage has no repair but that of its servers.
+        if problem.main.code in _API_OUTAGE_CODES and other.main.urgency is Urgency.NODE_DOWN:
+            return True
+        # A mere risk, such as an old snapshot, makes no start harmful and must not delay it.
+        is_broken = other.rank[1] != Urgency.AT_RISK
+        return is_broken and starts[id(other)] < starts[id(problem)]
+
+    return put_prerequisites_first(problems, waits_for)
+
+
+def _classify_start(finding: Finding, logged_effects: Mapping[str, Sequence[str]]) -> Start:
+    """Return what the finding's repair starts. Nothing else can be done on a host that is off."""
+    if finding.code in _UNREACHABLE_CODES:
+        return Start.NOTHING
+    # The card of a stopped unit leads to its start, even if it prints none.
+    if finding.code == "H13.stopped":
+        return Start.RKE2 if finding.cause == node_cause(finding.where) else Start.OTHER
+    effects = [effect for step in list_shown_repair_steps(finding) for effect in step.effects]
+    return classify_start([*effects, *logged_effects.get(finding.id, ())])
 
 
 def _get_cause(finding: Finding) -> str:

@@ -460,7 +460,8 @@ def _check_services_active(units: DrillUnits, node: Node) -> Iterator[str]:
             scope = " --runtime" if unit.file_state == "masked-runtime" else ""
             unmask = f"{systemctl} unmask{scope} {unit.name} && " if is_masked else ""
             finding = _StoppedServiceFinding(observed, where=node.name, expected=expected)
-            finding.start_command = f"on {node.name}: {unmask}{systemctl} start {unit.name}"
+            start = f"{systemctl} start --no-block {unit.name}"
+            finding.start_command = f"on {node.name}: {unmask}{start}"
             yield finding
 
 

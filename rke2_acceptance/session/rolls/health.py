@@ -48,6 +48,7 @@ from rke2_acceptance.operations.roll_checks.new_failures import (
 )
 from rke2_acceptance.operations.roll_checks.next_node import list_hosts_to_check
 from rke2_acceptance.procedures.rolls.rules import format_skip_option
+from rke2_acceptance.records.report.findings import split_accept_options
 from rke2_acceptance.records.report.problems import group_by_cause
 
 if TYPE_CHECKING:
@@ -58,6 +59,10 @@ if TYPE_CHECKING:
 
 _ALL_CHECKS: Final = tuple(check.id for check in CHECKS)
 _MAX_DETAILS: Final = 4
+_NOT_CHECKED: Final = (
+    "a check that could not run still stops the roll, so repair what keeps it from running, or "
+    "see docs/upgrades.md"
+)
 
 
 def require_health_before(roll: RollContext) -> None:
@@ -276,8 +281,7 @@ def _describe_problem(problem: Problem, *, is_etcd_broken: bool) -> Finding:
     if is_etcd_broken:
         advice = "lost quorum and etcd alarms cannot be accepted or waived, so repair etcd first"
     else:
-        options = " ".join(dict.fromkeys(map(_format_option, members)))
-        advice = f"to accept it for this roll, add {options}"
+        advice = _offer_acceptance(members)
     if main.cause == node_cause(main.where):
         advice = f"to go on without this node, add {format_skip_option(main.where)}\n{advice}"
     diagnose = (*main.diagnose, *list_further_steps(main))
@@ -295,14 +299,28 @@ def _describe_problem(problem: Problem, *, is_etcd_broken: bool) -> Finding:
             for unit, count in member.remaining
         },
     )
-    hint = Hint("\n".join((*diagnose, *fix, advice)))
+    check = f"to run only this check: `{COMMAND_NAME} health {main.check}`"
+    hint = Hint("\n".join((*diagnose, *fix, check, advice)))
     return finding.copy_with(hint=hint, diagnose=diagnose, fix=fix)
+
+
+def _offer_acceptance(findings: Sequence[Finding]) -> str:
+    """Return the lines with the options that accept a problem's failures."""
+    failures = [finding for finding in findings if finding.level is not Level.UNKNOWN]
+    options = split_accept_options(list(dict.fromkeys(map(_format_option, failures))))
+    lines = [
+        f"{'and also' if index else 'to accept it for this roll, add'} {' '.join(group)}"
+        for index, group in enumerate(options)
+    ]
+    if len(failures) < len(findings):
+        lines.append(_NOT_CHECKED)
+    return "\n".join(lines)
 
 
 def _format_option(finding: Finding) -> str:
     """Return the option that accepts exactly this finding."""
     check = find_check(finding.check)
-    has_code = check and finding.code in {*check.codes, f"{check.id}.unknown"}
+    has_code = check and finding.code in check.codes
     # The option allows no spaces in an object's name, but `?` matches any character.
     subject = finding.where.replace(" ", "?") or "*"
     name = f"{finding.code if has_code else finding.check}={subject}"

@@ -260,7 +260,7 @@ def _list_suspicions(
     if evidence.violations:
         yield _suspect_findings(evidence.violations)
     if not best and unit.load == "loaded" and _describe_stop(evidence):
-        start = f"{'sudo ' if node.login.sudo else ''}systemctl start {unit.name}"
+        start = f"{'sudo ' if node.login.sudo else ''}systemctl start --no-block {unit.name}"
         advice = f"Find out whether it is meant to be off. If not, run `{start}`."
         yield Suspicion(fix=(Fix(advice, Effect.STARTS_RKE2),))
     if evidence.has_blocked_port:

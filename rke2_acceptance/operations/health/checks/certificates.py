@@ -55,6 +55,10 @@ if TYPE_CHECKING:
 _RENEWAL_PERIOD: Final = timedelta(days=120)
 _OLD_RENEWAL_PERIOD: Final = timedelta(days=90)
 _FIRST_WITH_LONGER_PERIOD: Final = ((1, 30, 13), (1, 31, 9), (1, 32, 5), (1, 33, 1))
+# A server gets ready only with a quorum, which may need the next server's new certificates.
+_ONE_AT_A_TIME: Final = (
+    "Do one node at a time, and wait until its RKE2 is active again, unless the API is down."
+)
 
 
 class AdminKubeconfig(Observer):
@@ -360,10 +364,10 @@ def _list_rotation_steps(ctx: HealthContext, node: Node, code: str) -> Iterator[
         yield "Use Rotate Certificates in Rancher."
     else:
         unit = get_rke2_unit_name(node)
-        yield "Rotate the certificates, on one node at a time."
+        yield f"Rotate the certificates. {_ONE_AT_A_TIME}"
         yield f"on {node.name}: sudo systemctl stop {unit}"
         yield ctx.query(Installation).format_command(node, "certificate rotate")
-        yield f"on {node.name}: sudo systemctl start {unit}"
+        yield f"on {node.name}: sudo systemctl start --no-block {unit}"
     if code == "H2.expiry":
         # RKE2 caches this certificate in both places (rancher/rke2#4372, k3s-io/k3s#3144).
         yield (
@@ -392,10 +396,12 @@ def _format_renewal_steps(
             f"renew it in its last {period.days} days. To renew it now, rotate the certificates."
         )
         return (Fix(advice, Effect.STOPS_NODE),)
+    # RKE2 can crash-loop if it starts while etcd is full, but an expired certificate cannot wait.
+    caution = ", but wait if etcd is full" if expiry > ctx.now else ""
     return declare_steps(
         Effect.STOPS_NODE,
-        "A restart renews it. Restart one node at a time, and not while etcd is full.",
-        f"on {node_name}: sudo systemctl restart {unit}",
+        f"A restart renews it{caution}. {_ONE_AT_A_TIME}",
+        f"on {node_name}: sudo systemctl restart {unit} --no-block",
     )
 
 

@@ -12,11 +12,12 @@ from rke2_acceptance.common.messages.text import format_count, format_first_name
 from rke2_acceptance.procedures.model.run_kinds import RERUN_FACT, find_run_kind
 from rke2_acceptance.records.applylog.canonical_json import format_timestamp
 from rke2_acceptance.records.applylog.escaping import to_single_line
-from rke2_acceptance.records.applylog.explanations import get_explanations
-from rke2_acceptance.records.applylog.health.results import get_findings
+from rke2_acceptance.records.applylog.explanations import EXPLANATIONS, get_explanations
+from rke2_acceptance.records.applylog.health.results import RESULTS, get_findings
 from rke2_acceptance.records.applylog.network import SUSPECTED
-from rke2_acceptance.records.applylog.record import list_or_empty
+from rke2_acceptance.records.applylog.record import dict_or_empty, list_or_empty
 from rke2_acceptance.records.report.cards import FAILING_VERDICTS, Card, CardStatus
+from rke2_acceptance.records.report.evidence_order import list_logged_effects
 from rke2_acceptance.records.report.explanations import explain_health_rows
 from rke2_acceptance.records.report.findings import unique_nonempty
 from rke2_acceptance.records.report.problems import Problem, group_by_cause
@@ -29,13 +30,14 @@ from rke2_acceptance.records.standing.commands import (
 )
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Sequence
+    from collections.abc import Collection, Iterable, Sequence
 
     from rke2_acceptance.records.applylog.explanations import Explanation
     from rke2_acceptance.records.applylog.record import GateRecord
     from rke2_acceptance.records.applylog.state.log_state import LogState
 
 _MAX_NAMED_CHECKS: Final = 8
+_MAX_NODES_WITH_STEPS: Final = 5
 _NEW_PROBLEM_AGE: Final = timedelta(minutes=5)
 # Beside a more urgent finding about the same subject, these only confirm that it is down.
 _CONFIRMING_CODES: Final = {"H16.missing", "H16.not-ready", "H16.heartbeat", "H17.restarts"}
@@ -66,17 +68,13 @@ def build_health_cards(
         mode: get_last_target_options(log, api_only=mode, with_faults=True) for mode in modes
     }
     explanations = get_explanations(by_check.values())
-    problems = group_by_cause(findings, explanations)
+    problems = group_by_cause(findings, explanations, _map_logged_effects(by_check.values()))
     cards = []
-    for problem in problems:
+    for problem, rows in _describe_problems(problems, by_check.values(), is_stored=is_stored):
         main = problem.main
-        checks = unique_nonempty(
-            finding.check for finding in (*problem.findings, *problem.symptoms)
-        )
+        checks = _list_checks(problem)
         record = by_check.get(main.check)
         api_only = record is not None and record.is_api_only
-        rows = _build_rows(problem, checks, is_stored=is_stored)
-        rows = explain_health_rows(rows, [*problem.findings, *problem.symptoms], by_check.values())
         rows["warnings"] = _list_related_warnings(problem, problems, explanations)
         since = min(filter(None, (finding.since for finding in problem.findings)), default="")
         is_old = record and since < format_timestamp(record.started - _NEW_PROBLEM_AGE)
@@ -104,6 +102,78 @@ def build_health_cards(
             )
         )
     return cards
+
+
+def _map_logged_effects(records: Iterable[GateRecord]) -> dict[str, list[str]]:
+    """Return the effects of each finding's repair and of its explanations' repairs, by its id."""
+    effects: dict[str, list[str]] = {}
+    for record in records:
+        for row in map(dict_or_empty, list_or_empty(record.facts.get(RESULTS))):
+            key = f"{row.get('code')} {row.get('subject')}"
+            effects.setdefault(key, []).extend(list_logged_effects(row))
+        for row in map(dict_or_empty, list_or_empty(record.facts.get(EXPLANATIONS))):
+            for key in map(str, list_or_empty(row.get("findings"))):
+                effects.setdefault(key, []).extend(list_logged_effects(row))
+    return effects
+
+
+def _list_checks(problem: Problem) -> list[str]:
+    """Return the checks that have found the problem or one of its symptoms."""
+    return unique_nonempty(finding.check for finding in (*problem.findings, *problem.symptoms))
+
+
+def _describe_problems(
+    problems: Iterable[Problem], records: Collection[GateRecord], *, is_stored: bool
+) -> list[tuple[Problem, dict[str, list[str]]]]:
+    """Return each problem with its rows. The same problem on several nodes becomes one."""
+    groups: dict[object, list[tuple[Problem, dict[str, list[str]]]]] = {}
+    for index, problem in enumerate(problems):
+        rows = _build_rows(problem, is_stored=is_stored)
+        rows = explain_health_rows(rows, [*problem.findings, *problem.symptoms], records)
+        groups.setdefault(_get_merge_key(problem, rows) or index, []).append((problem, rows))
+    described = []
+    for group in groups.values():
+        problem, rows = group[0]
+        if group[1:]:
+            problem = Problem(
+                [finding for member, _ in group for finding in member.findings],
+                [finding for member, _ in group for finding in member.symptoms],
+            )
+            merged = _build_rows(problem, is_stored=is_stored)
+            rows |= {label: merged[label] for label in ("observed", "effects")}
+            for label in ("diagnose", "fix"):
+                steps = {member.main.where: own_rows[label] for member, own_rows in group}
+                rows[label] = _repeat_for_nodes(steps)
+        described.append((problem, rows))
+    return described
+
+
+def _get_merge_key(problem: Problem, rows: dict[str, list[str]]) -> tuple[object, ...]:
+    """Return a key that is equal if a node's problem differs from another's only in its node.
+
+    The key is empty for any other problem. A node whose repair is withheld keeps its own card.
+    """
+    main = problem.main
+    if main.level is Level.UNKNOWN or "/" in main.where or not main.cause.endswith(main.where):
+        return ()
+    lines = (line for label in ("suspect", "logged", "fix") for line in rows.get(label, ()))
+    texts = (text.replace(main.where, "") for text in (main.cause, *lines))
+    return (main.code, problem.rank, main.level, main.waived, *texts)
+
+
+def _repeat_for_nodes(steps_by_node: dict[str, list[str]]) -> list[str]:
+    """Return the steps of one node after those of the other, and what they share only once."""
+    (first, steps), *others = steps_by_node.items()
+    own = [index for index, step in enumerate(steps) if first in step]
+    if not own:
+        return steps
+    start, end = own[0], own[-1] + 1
+    lines = steps[:end]
+    for _, other_steps in others[: _MAX_NODES_WITH_STEPS - 1]:
+        lines += other_steps[start:end]
+    if remaining := list(steps_by_node)[_MAX_NODES_WITH_STEPS:]:
+        lines.append(f"Then do the same on {format_first_names(remaining, 5)}.")
+    return [*lines, *steps[end:]]
 
 
 def _list_nodes_rolled_since(problem: Problem, record: GateRecord, log: LogState) -> list[str]:
@@ -155,9 +225,7 @@ def _select_checks(checks: Sequence[str]) -> list[str]:
     return ["-m", "health", *selection, *custom]
 
 
-def _build_rows(
-    problem: Problem, checks: Sequence[str], *, is_stored: bool = False
-) -> dict[str, list[str]]:
+def _build_rows(problem: Problem, *, is_stored: bool) -> dict[str, list[str]]:
     """Return the lines that describe a health problem, grouped by their label."""
     main = problem.main
     everything = [*problem.findings, *problem.symptoms]
@@ -172,7 +240,7 @@ def _build_rows(
     unchecked = unique_nonempty(
         finding.check for finding in everything if finding.level is Level.UNKNOWN
     )
-    if checks[1:] and unchecked:
+    if _list_checks(problem)[1:] and unchecked:
         names = format_first_names(unchecked, _MAX_NAMED_CHECKS)
         effects.append(f"{format_count(len(unchecked), 'check')} could not run completely: {names}")
     suspected = [line for line in main.details if line.startswith(SUSPECTED)]
@@ -221,4 +289,4 @@ def _summarize(findings: Iterable[Finding], main: Finding) -> list[str]:
 def _get_kind(finding: Finding) -> tuple[str, str]:
     """Return a key that is equal for findings that differ only in their subject."""
     code = "" if finding.level is Level.UNKNOWN else finding.code
-    return code, finding.observed.replace(finding.where, "")
+    return code, f"{finding.observed}, {finding.expected}".replace(finding.where, "")

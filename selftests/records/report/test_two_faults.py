@@ -1,0 +1,107 @@
+"""With two faults at once, the cards are few, and their steps come in an order that is safe."""
+
+import re
+from pathlib import Path
+
+import pytest
+
+import rke2_acceptance
+from rke2_acceptance.cluster.queries.context import node_cause
+from rke2_acceptance.cluster.queries.findings import Finding, Fix, Level, Urgency
+from rke2_acceptance.common.findings.repairs import Effect
+from rke2_acceptance.operations.health.policy import merge_findings
+from rke2_acceptance.records.report.findings import _build_hint_rows
+from rke2_acceptance.session.rolls.health import _report
+from selftests.operations.health.core.test_cards import cards_of
+from selftests.operations.rolls.before.test_health_gates import accept_as_printed
+
+DEAD_API = Finding("its API server is not ready", code="H35.not-ready", where="rke-cp01")
+
+
+def build_start(effect=Effect.STARTS, code="H24.stopped", **parts):
+    parts = {"where": "rke-cp01", "urgency": Urgency.NODE_DOWN} | parts
+    return Finding("is stopped", code=code, fix=[Fix("Start it.", effect)], **parts)
+
+
+def build_expiry(node, *steps):
+    steps = steps or ("First.", f"on {node}: stop", f"on {node}: start", "Last.")
+    fix = [Fix(step, Effect.STOPS_NODE) for step in steps]
+    return Finding("expired", code="H1.expiry", where=node, cause=f"certificates {node}", fix=fix)
+
+
+def list_codes(*findings):
+    return [card.gate_names for card in cards_of(*([finding] for finding in findings))]
+
+
+@pytest.mark.parametrize("effect", [Effect.STARTS, Effect.STARTS_RKE2, Effect.STARTS_SERVERS])
+def test_a_start_comes_after_the_other_faults_of_its_node(effect):
+    assert list_codes(build_start(effect), DEAD_API) == ["H35.not-ready", "H24.stopped"]
+
+
+@pytest.mark.parametrize(
+    "changes", [{"where": "rke-cp02"}, {"urgency": Urgency.AT_RISK}, {"level": Level.UNKNOWN}]
+)
+def test_a_start_waits_for_no_other_node_and_for_no_mere_risk(changes):
+    assert list_codes(build_start(), DEAD_API.copy_with(**changes))[0] == "H24.stopped"
+
+
+def test_rke2_is_started_before_keepalived():
+    cause = node_cause("rke-cp01")
+    server = Finding("is stopped", code="H13.stopped", where="rke-cp01", cause=cause)
+    assert list_codes(build_start(), server) == ["H13.stopped", "H24.stopped"]
+
+
+def test_one_card_has_the_steps_of_each_node_in_turn():
+    (card,) = cards_of([build_expiry("a1"), build_expiry("a2")])
+    steps = [f"on {node}: {verb}" for node in ("a1", "a2") for verb in ("stop", "start")]
+    assert card.rows["fix"] == ["First.", *steps, "Last."]
+    assert card.rows["observed"] == ["the same on a2"]
+
+
+def test_the_steps_of_many_nodes_are_not_all_spelled_out():
+    (card,) = cards_of([build_expiry(f"a{number}") for number in range(7)])
+    assert card.rows["fix"][-3:] == ["on a4: start", "Then do the same on a5, a6.", "Last."]
+
+
+def test_a_node_whose_repair_is_withheld_keeps_its_own_card():
+    assert len(cards_of([build_expiry("a1"), build_expiry("a2", "Do not restart a2 yet.")])) == 2
+
+
+def test_merging_keeps_each_expected_value():
+    first = Finding("it is 1", code="H24.configuration", where="a1", expected="expected 2")
+    (merged,) = merge_findings([first, first.copy_with(expected="expected 3")])
+    assert merged.details == ("it is 1, expected 3",)
+    (card,) = cards_of([first, first.copy_with(where="a2", expected="expected 3")])
+    assert card.rows["observed"] == ["a2: it is 1, expected 3"]
+
+
+def test_a_sequence_of_commands_is_not_merged_but_a_single_command_is():
+    steps = [f"on {node}: {verb}" for node in ("a1", "a2") for verb in ("defrag", "status")]
+    assert _build_hint_rows([Finding("is full", fix=steps)]) == {"fix": steps}
+    findings = [Finding("is off", fix=[f"on {node}: enable"]) for node in ("a1", "a2")]
+    assert _build_hint_rows(findings) == {"fix": ["on a1 and a2: enable"]}
+
+
+def test_a_roll_names_the_check_and_offers_three_options_to_a_line():
+    failures = [Finding("is off", code="H13.disabled", where=f"a{number}") for number in range(7)]
+    unchecked = Finding(
+        "timed out", code="H8.unknown", level=Level.UNKNOWN, symptom_of=["H13.disabled"]
+    )
+    (finding,) = _report([*failures, unchecked])
+    assert "`rke2-acceptance health H13`" in finding.hint
+    assert max(line.count("--accept") for line in finding.hint.split("\n")) == 3
+    assert list(accept_as_printed(finding.hint)) == [f"H13.disabled=a{n}" for n in range(7)]
+    assert "a check that could not run still stops the roll" in finding.hint
+
+
+def test_no_printed_start_blocks():
+    package = Path(rke2_acceptance.__file__).parent
+    start = re.compile(r"""^[^#]*["'].*systemctl}? (?:start|restart|enable --now) (?!.*--no-block)""")
+    blocking = [
+        line
+        for layer in ("components", "operations", "records", "session")
+        for path in (package / layer).rglob("*.py")
+        for line in path.read_text().splitlines()
+        if start.search(line)
+    ]
+    assert blocking == []

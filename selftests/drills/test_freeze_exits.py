@@ -119,7 +119,7 @@ def test_a_colleague_ends_a_freeze_with_a_normal_start(lab_runners, tmp_path):
         assert colleague.start_servers() == [peer]
     lab.type(CP03, "systemctl stop keepalived")
     refusal = colleague.run("--clear-latch=Lead: all servers are back", status=1)
-    assert f"on {CP03}: sudo systemctl start keepalived" in refusal
+    assert f"on {CP03}: sudo systemctl start --no-block keepalived" in refusal
     assert "restore status" not in refusal
     assert lab.inside(lab.latched) == (True, True)
     lab.type(CP03, "systemctl start keepalived")

@@ -131,7 +131,7 @@ def test_a_start_is_advised_only_while_the_server_is_stopped(tmp_path):
         runners.follows_advice = False
         drill(runners, Kill("C.6", FAULT_STEPS["C.6"]))
         (server,) = lab.inside(lab.stopped)
-        command = "sudo systemctl start rke2-server.service"
+        command = "sudo systemctl start --no-block rke2-server.service"
         text = runners.run("--gate=0.7").text
         assert f"on {server}: {command}" in text
         assert "change nothing" not in text

@@ -1,5 +1,6 @@
 """With two faults at once, the cards are few, and their steps come in an order that is safe."""
 
+import json
 import re
 from pathlib import Path
 
@@ -14,6 +15,7 @@ from rke2_acceptance.records.report.findings import _build_hint_rows
 from rke2_acceptance.session.rolls.health import _report
 from selftests.operations.health.core.test_cards import cards_of
 from selftests.operations.rolls.before.test_health_gates import accept_as_printed
+from selftests.session.suite import suite
 
 DEAD_API = Finding("its API server is not ready", code="H35.not-ready", where="rke-cp01")
 
@@ -25,7 +27,7 @@ def build_start(effect=Effect.STARTS, code="H24.stopped", **parts):
 
 def build_expiry(node, *steps):
     steps = steps or ("First.", f"on {node}: stop", f"on {node}: start", "Last.")
-    fix = [Fix(step, Effect.STOPS_NODE) for step in steps]
+    fix = [Fix(step, Effect.HARMLESS) for step in steps]
     return Finding("expired", code="H1.expiry", where=node, cause=f"certificates {node}", fix=fix)
 
 
@@ -67,6 +69,27 @@ def test_a_node_whose_repair_is_withheld_keeps_its_own_card():
     assert len(cards_of([build_expiry("a1"), build_expiry("a2", "Do not restart a2 yet.")])) == 2
 
 
+@pytest.mark.thorough
+def test_an_outage_with_expired_certificates_and_a_full_disk_fits_on_a_screen(tmp_path):
+    servers = ("rke-cp01", "rke-cp02", "rke-cp03")
+    faults = [
+        *({"api-refused": name} for name in servers),
+        *({"certificates-end": {"node": name, "days": -1}} for name in servers),
+        {"disk-full": {"host": "rke-cp02"}},
+    ]
+    scenario = tmp_path / "night.yaml"
+    scenario.write_text(json.dumps({"name": "an outage", "faults": faults}))
+    options = ["--lab", f"--reports={tmp_path}/reports", f"--scenario={scenario}"]
+
+    screen = suite("health", *options, is_command=True).screen
+
+    _, *cards = re.split(r"(?m)^(?:FAIL|UNKNOWN)  ", screen)
+    assert [card.split()[0] for card in cards] == ["H1.expiry", "H11.disk", "H24.vip"]
+    assert len(screen.splitlines()) <= 45
+    for name in servers:
+        assert f"on {name}: sudo systemctl start --no-block rke2-server" in cards[0]
+
+
 def test_merging_keeps_each_expected_value():
     first = Finding("it is 1", code="H24.configuration", where="a1", expected="expected 2")
     (merged,) = merge_findings([first, first.copy_with(expected="expected 3")])
@@ -96,7 +119,9 @@ def test_a_roll_names_the_check_and_offers_three_options_to_a_line():
 
 def test_no_printed_start_blocks():
     package = Path(rke2_acceptance.__file__).parent
-    start = re.compile(r"""^[^#]*["'].*systemctl}? (?:start|restart|enable --now) (?!.*--no-block)""")
+    start = re.compile(
+        r"""^[^#]*["'].*systemctl}? (?:start|restart|enable --now) (?!.*--no-block)"""
+    )
     blocking = [
         line
         for layer in ("components", "operations", "records", "session")

@@ -60,8 +60,8 @@ if TYPE_CHECKING:
 _ALL_CHECKS: Final = tuple(check.id for check in CHECKS)
 _MAX_DETAILS: Final = 4
 _NOT_CHECKED: Final = (
-    "a check that could not run still stops the roll, so repair what keeps it from running, or "
-    "see docs/upgrades.md"
+    "a check could not run, so repair the cause first; docs/upgrades.md says how to go on without"
+    " that check"
 )
 
 
@@ -306,15 +306,14 @@ def _describe_problem(problem: Problem, *, is_etcd_broken: bool) -> Finding:
 
 def _offer_acceptance(findings: Sequence[Finding]) -> str:
     """Return the lines with the options that accept a problem's failures."""
-    failures = [finding for finding in findings if finding.level is not Level.UNKNOWN]
-    options = split_accept_options(list(dict.fromkeys(map(_format_option, failures))))
-    lines = [
+    # Accepting only the failures would lead to the next stop, at the checks that could not run.
+    if any(finding.level is Level.UNKNOWN for finding in findings):
+        return _NOT_CHECKED
+    options = split_accept_options(list(dict.fromkeys(map(_format_option, findings))))
+    return "\n".join(
         f"{'and also' if index else 'to accept it for this roll, add'} {' '.join(group)}"
         for index, group in enumerate(options)
-    ]
-    if len(failures) < len(findings):
-        lines.append(_NOT_CHECKED)
-    return "\n".join(lines)
+    )
 
 
 def _format_option(finding: Finding) -> str:

@@ -107,14 +107,18 @@ def test_a_sequence_of_commands_is_not_merged_but_a_single_command_is():
 
 def test_a_roll_names_the_check_and_offers_three_options_to_a_line():
     failures = [Finding("is off", code="H13.disabled", where=f"a{number}") for number in range(7)]
-    unchecked = Finding(
-        "timed out", code="H8.unknown", level=Level.UNKNOWN, symptom_of=["H13.disabled"]
-    )
-    (finding,) = _report([*failures, unchecked])
+    (finding,) = _report(failures)
     assert "`rke2-acceptance health H13`" in finding.hint
     assert max(line.count("--accept") for line in finding.hint.split("\n")) == 3
     assert list(accept_as_printed(finding.hint)) == [f"H13.disabled=a{n}" for n in range(7)]
-    assert "a check that could not run still stops the roll" in finding.hint
+
+
+def test_a_roll_offers_no_acceptance_if_a_check_could_not_run():
+    full = Finding("is full", code="H11.disk", where="a1")
+    unchecked = Finding("timed out", code="H8.unknown", level=Level.UNKNOWN, symptom_of=[full.id])
+    (finding,) = _report([full, unchecked])
+    assert "--accept" not in finding.hint
+    assert "a check could not run, so repair the cause first" in finding.hint
 
 
 def test_no_printed_start_blocks():

@@ -106,9 +106,10 @@ def test_a_dead_node_blocks_every_roll_but_its_replacement(lab):
         fault("host-down", host="rke-platform02"),
         lambda world: mark_node_unreachable(world, world.objects, "rke-platform02"),
     )
-    accepted = accept_as_printed(find_problem(lab))
-    assert accepted
-    lab.create_roll(accepted=accepted)
+    problem = find_problem(lab)
+    assert "to go on without this node, add --skip" in problem
+    assert ".unknown=" not in problem
+    lab.create_roll(accepted={f"{check.id}=*": "known" for check in CHECKS})
     assert find_problem(lab) == ""
     lab.create_roll(RollKind.REPLACE, nodes=["rke-platform02"])
     assert find_problem(lab) == ""

@@ -28,8 +28,10 @@ from rke2_acceptance.records.applylog.state import acceptances, history
 from rke2_acceptance.records.applylog.state.drills import UNDO_SUFFIX, build_drill_history
 from rke2_acceptance.records.report.evidence_order import (
     Evidence,
+    Start,
     classify_evidence,
     order_by_evidence,
+    put_prerequisites_first,
 )
 from rke2_acceptance.records.report.explanations import NO_SUSPECT, explain_gate_rows
 from rke2_acceptance.records.report.findings import (
@@ -132,6 +134,7 @@ class Card:
         selection: For ALL_PASSED, what has passed, such as `phase C`.
         is_health: Whether it is a health check's card, whose hints have one command per line.
         is_unabridged: Whether it has instructions, of which no line may be left out.
+        failed_nodes: The nodes on which a gate's card has found its cause.
     """
 
     status: CardStatus
@@ -146,6 +149,8 @@ class Card:
     is_unabridged: bool = False
     rank: CardRank = CardRank.OTHER
     evidence: Evidence = Evidence.STATE
+    start: Start = Start.NOTHING
+    failed_nodes: set[str] = field(default_factory=set)
 
     @property
     def label(self) -> str:
@@ -231,7 +236,10 @@ def build_problem_cards(
 
 
 def sort_cards(cards: Iterable[Card]) -> list[Card]:
-    """Return the cards of gates worst first, and equally bad ones by their evidence."""
+    """Return the cards of gates worst first, and equally bad ones by their evidence.
+
+    Among the cards of one node, those that start something come last.
+    """
 
     def get_severity(card: Card) -> tuple[int, bool, int, bool]:
         return (
@@ -241,9 +249,14 @@ def sort_cards(cards: Iterable[Card]) -> list[Card]:
             not gates.is_about_cluster(card.records[0].gate),
         )
 
-    return order_by_evidence(
+    def waits_for(card: Card, other: Card) -> bool:
+        is_same_node = not card.failed_nodes.isdisjoint(other.failed_nodes)
+        return is_same_node and other.start < card.start and card.rank is CardRank.OTHER
+
+    by_evidence = order_by_evidence(
         sorted(cards, key=get_severity), severity=get_severity, evidence=lambda card: card.evidence
     )
+    return put_prerequisites_first(by_evidence, waits_for)
 
 
 def _drop_empty_rows(rows: dict[str, list[str]]) -> dict[str, list[str]]:
@@ -311,6 +324,7 @@ def _build_failure_cards(
         formatter = formatters[first.is_api_only]
         card = _build_failure_card(problem, log, formatter, last_passed_at)
         card.rank = _rank_problem(problem)
+        card.start, card.failed_nodes = problem.start, problem.failed_nodes
         card.evidence = classify_evidence(
             problem.main,
             get_explanations(problem.statements),
@@ -321,7 +335,8 @@ def _build_failure_cards(
             card.rows["fix"].insert(0, f"Repair {names} first: the setup may have stopped there.")
         card.rows["warnings"] = list_gate_warnings(problem.statements, warnings_from)
         cards.append(card)
-    if any(card.status is CardStatus.STOP and card.evidence is Evidence.ABSENCE for card in cards):
+    stops = [card for card in cards if card.status is CardStatus.STOP]
+    if any(card.evidence is Evidence.ABSENCE or card.start > Start.NOTHING for card in stops):
         # A measured fault must not follow such a card just because its gates were inconclusive.
         for card, problem in zip(cards, problems, strict=True):
             if problem.is_measured and card.status is CardStatus.UNKNOWN:

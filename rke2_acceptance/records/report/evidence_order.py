@@ -9,13 +9,14 @@ from typing import TYPE_CHECKING, Final, TypeVar
 from rke2_acceptance.cluster.queries.finding_codes import FindingCode
 from rke2_acceptance.common.findings.causes import Cause
 from rke2_acceptance.common.findings.repairs import RKE2_STARTS, Effect
-from rke2_acceptance.records.applylog.record import dict_or_empty, list_or_empty
+from rke2_acceptance.records.applylog.record import list_or_empty
 from rke2_acceptance.records.applylog.step_effects import EFFECTS
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Collection, Iterable, Sequence
+    from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 
     from rke2_acceptance.cluster.queries.findings import Finding
+    from rke2_acceptance.records.applylog.canonical_json import JSON
     from rke2_acceptance.records.applylog.explanations import Explanation
 
 T = TypeVar("T")
@@ -61,9 +62,9 @@ def classify_start(effects: Collection[str]) -> Start:
     return Start.OTHER if Effect.STARTS in effects else Start.NOTHING
 
 
-def list_logged_effects(row: object) -> list[str]:
+def list_logged_effects(row: Mapping[str, JSON]) -> list[str]:
     """Return the effects of all steps of a logged finding or explanation."""
-    steps = list_or_empty(dict_or_empty(row).get(EFFECTS))
+    steps = list_or_empty(row.get(EFFECTS))
     return [str(effect) for step in steps for effect in list_or_empty(step)]
 
 

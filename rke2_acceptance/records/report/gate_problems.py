@@ -52,10 +52,10 @@ class GateProblem:
 
     @property
     def failed_nodes(self) -> set[str]:
-        """Return the nodes or objects on which the cause or one of its symptoms is a failure."""
+        """Return the nodes or objects on which the cause is a failure."""
         return {
             name
-            for record in (*self.statements, *self.symptoms)
+            for record in self.statements
             if record.verdict is Verdict.FAIL
             for finding in get_record_findings(record)
             for name in finding.nodes or split_names(record.node or "")

@@ -241,6 +241,26 @@ def test_two_independent_faults_both_have_a_card(run_gates, pair):
     assert_each_has_a_card(cards, *(headline for _, _, headline in pair))
 
 
+@pytest.mark.parametrize(
+    ("fault", "headline"),
+    [
+        ({"api-refused": "rke-cp01"}, "its API server is not ready"),
+        ({"server-stopped": "rke-cp01"}, "rke2-server.service is stopped"),
+        ({"platform-pod-on-cp": "rke-cp01"}, "is on rke-cp01"),
+    ],
+)
+def test_keepalived_is_started_after_the_other_repairs_of_its_node(run_gates, fault, headline):
+    first, last = run_gates(PHASE_C, {"keepalived-stopped": "rke-cp01"}, fault)
+    assert headline in first.headline
+    assert first.status is CardStatus.STOP
+    assert "systemctl start --no-block keepalived" in get_text(last)
+
+
+def test_keepalived_does_not_wait_for_a_fault_of_another_node(run_gates):
+    cards = run_gates(PHASE_C, {"keepalived-stopped": "rke-cp02"}, FAULTS[-1][1])
+    assert cards[0].headline == "rke-cp02: keepalived.service is stopped"
+
+
 def test_a_second_holder_is_not_hidden_although_both_holders_have_a_fault(run_gates):
     stopped = [{"keepalived-stopped": name} for name in TWO_HOLDERS["vip-held-by"]]
     cards = run_gates(PHASE_C[2:5], *stopped, TWO_HOLDERS)

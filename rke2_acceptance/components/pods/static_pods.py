@@ -8,9 +8,10 @@ from rke2_acceptance.cluster.queries.findings import Diagnose, Finding, Level
 from rke2_acceptance.components.pods.restart_loops import RestartLoops
 
 if TYPE_CHECKING:
-    from rke2_acceptance.cluster.queries.findings import Findings, Wait
+    from rke2_acceptance.cluster.queries.findings import Findings
     from rke2_acceptance.cluster.queries.kube.nodes import NodeList
     from rke2_acceptance.cluster.queries.kube.pods import Pods
+    from rke2_acceptance.cluster.queries.polling import Wait
     from rke2_acceptance.components.pods.restart_loops import WasDisrupted
 
 

@@ -385,7 +385,7 @@ def run_health(lab, tmp_path):
 
 def format_card(problem, records):
     members = [*problem.findings, *problem.symptoms]
-    rows = explain_health_rows(_build_rows(problem, []), members, records)
+    rows = explain_health_rows(_build_rows(problem, is_stored=False), members, records)
     lines = (f"{label}: {line}" for label in rows for line in rows[label])
     return "\n".join([problem.main.headline, *lines])
 

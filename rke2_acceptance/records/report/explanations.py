@@ -12,6 +12,7 @@ from rke2_acceptance.cluster.queries.context import node_cause
 from rke2_acceptance.cluster.queries.finding_catalog import list_further_steps
 from rke2_acceptance.cluster.queries.findings import Level, as_fix
 from rke2_acceptance.common.findings.catalog import find_entry
+from rke2_acceptance.common.findings.verdicts import BUG_NOTICE
 from rke2_acceptance.common.messages.text import format_first_names
 from rke2_acceptance.records.applylog.escaping import to_single_line
 from rke2_acceptance.records.applylog.explanations import get_explanations, get_health_code
@@ -85,6 +86,8 @@ def explain_health_rows(
     ids = {finding.id for finding in findings}
     own_ids = {finding.id for finding in findings if finding.cause == main.cause}
     explanations = [row for row in get_explanations(records) if not ids.isdisjoint(row.findings)]
+    if any(BUG_NOTICE in step for finding in findings for step in finding.fix):
+        explanations = [replace(row, fix=()) for row in explanations]
     explanations = _merge_server_pods(explanations)
     primary = _prefer_objects([row for row in explanations if main.id in row.findings])
     if not any(row.suspect for row in primary):

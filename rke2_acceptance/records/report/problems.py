@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, Final
 from rke2_acceptance.cluster.queries.context import node_cause
 from rke2_acceptance.cluster.queries.finding_catalog import list_shown_repair_steps
 from rke2_acceptance.cluster.queries.findings import Finding, Level, Urgency
+from rke2_acceptance.common.findings.repairs import Effect
 from rke2_acceptance.records.report.evidence_order import (
     Evidence,
     Start,
@@ -29,6 +30,8 @@ if TYPE_CHECKING:
 
 _CLUSTER_WIDE_PLACES: Final = frozenset({"cluster", "etcd", "VIP"})
 _API_OUTAGE_CODES: Final = frozenset({"H24.vip", "H35.vip", "H35.down"})
+_HOST_CHECKS: Final = frozenset({"H11", "H12"})
+"""Disks, memory and clocks, whose faults a restart does not cure and may not survive."""
 _UNREACHABLE_CODES: Final = frozenset({"H10.unreachable", "H34.unreachable"})
 
 
@@ -39,10 +42,12 @@ class Problem:
     Attributes:
         findings: The findings that state the cause itself, most urgent first.
         symptoms: The findings that the cause explains.
+        prerequisites: The problems to repair before this one's start or restart.
     """
 
     findings: list[Finding] = field(default_factory=list)
     symptoms: list[Finding] = field(default_factory=list)
+    prerequisites: list[Problem] = field(default_factory=list, compare=False, repr=False)
 
     @property
     def main(self) -> Finding:
@@ -118,7 +123,10 @@ def _order_by_node(
 ) -> list[Problem]:
     """Put what is broken on a node before a start on that node, and before the API's outage."""
     nodes = {id(problem): problem.failed_nodes for problem in problems}
-    starts = {id(problem): _classify_start(problem.main, logged_effects) for problem in problems}
+    effects = {id(problem): _list_effects(problem.main, logged_effects) for problem in problems}
+    starts = {
+        id(problem): _classify_start(problem.main, effects[id(problem)]) for problem in problems
+    }
 
     def waits_for(problem: Problem, other: Problem) -> bool:
         if nodes[id(problem)].isdisjoint(nodes[id(other)]):
@@ -126,22 +134,32 @@ def _order_by_node(
         # Such an outage has no repair but that of its servers.
         if problem.main.code in _API_OUTAGE_CODES and other.main.urgency is Urgency.NODE_DOWN:
             return True
+        if Effect.STOPS_NODE in effects[id(problem)] and other.main.check in _HOST_CHECKS:
+            return other is not problem
         # A mere risk, such as an old snapshot, makes no start harmful and must not delay it.
         is_broken = other.rank[1] != Urgency.AT_RISK
         return is_broken and starts[id(other)] < starts[id(problem)]
 
+    for problem in problems:
+        if starts[id(problem)] > Start.NOTHING or Effect.STOPS_NODE in effects[id(problem)]:
+            problem.prerequisites = [other for other in problems if waits_for(problem, other)]
     return put_prerequisites_first(problems, waits_for)
 
 
-def _classify_start(finding: Finding, logged_effects: Mapping[str, Sequence[str]]) -> Start:
+def _list_effects(finding: Finding, logged_effects: Mapping[str, Sequence[str]]) -> list[str]:
+    """Return the effects of the steps that the finding's card shows."""
+    effects = [effect for step in list_shown_repair_steps(finding) for effect in step.effects]
+    return [*effects, *logged_effects.get(finding.id, ())]
+
+
+def _classify_start(finding: Finding, effects: Sequence[str]) -> Start:
     """Return what the finding's repair starts. Nothing else can be done on a host that is off."""
     if finding.code in _UNREACHABLE_CODES:
         return Start.NOTHING
     # The card of a stopped unit leads to its start, even if it prints none.
     if finding.code == "H13.stopped":
         return Start.RKE2 if finding.cause == node_cause(finding.where) else Start.OTHER
-    effects = [effect for step in list_shown_repair_steps(finding) for effect in step.effects]
-    return classify_start([*effects, *logged_effects.get(finding.id, ())])
+    return classify_start(effects)
 
 
 def _get_cause(finding: Finding) -> str:

@@ -59,6 +59,9 @@ if TYPE_CHECKING:
 
 _ALL_CHECKS: Final = tuple(check.id for check in CHECKS)
 _MAX_DETAILS: Final = 4
+_NEVER_ACCEPTED: Final = (
+    "lost quorum and etcd alarms cannot be accepted or waived, so repair etcd first"
+)
 _NOT_CHECKED: Final = (
     "a check could not run, so repair the cause first; docs/upgrades.md says how to go on without"
     " that check"
@@ -262,26 +265,28 @@ def _report(findings: Sequence[Finding]) -> Findings:
     """Return one finding for each cause, or raise `InconclusiveError` if none is a failure."""
     # Without a healthy etcd, most checks cannot run, and accepting that would not help.
     is_etcd_broken = any(_is_never_accepted(finding) for finding in findings)
-    problems = tuple(
-        _describe_problem(problem, is_etcd_broken=is_etcd_broken)
-        for problem in group_by_cause(findings)
-    )
+    causes = group_by_cause(findings)
+    # The problems with one code share a card, which has room for only a few lines of options.
+    by_code: dict[str, list[Finding]] = {}
+    for cause in causes:
+        by_code.setdefault(cause.main.code, []).extend((*cause.findings, *cause.symptoms))
+    offers = {
+        code: _NEVER_ACCEPTED if is_etcd_broken else _offer_acceptance(members)
+        for code, members in by_code.items()
+    }
+    problems = tuple(_describe_problem(cause, offers.pop(cause.main.code, "")) for cause in causes)
     # Beside a failure, what is UNKNOWN is listed too, so that one run shows all that is in the way.
     if any(finding.level is Level.FAIL for finding in findings):
         return problems
     return combine_findings((), problems)
 
 
-def _describe_problem(problem: Problem, *, is_etcd_broken: bool) -> Finding:
-    """Return a gate's finding with the problem's advice and the options that would accept it."""
+def _describe_problem(problem: Problem, advice: str) -> Finding:
+    """Return a gate's finding with the problem's steps, followed by the advice on accepting it."""
     main, members = problem.main, [*problem.findings, *problem.symptoms]
     details = [*main.details, *(f"{other.code}: {other.headline}" for other in members[1:])]
     if details[_MAX_DETAILS + 1 :]:
         details[_MAX_DETAILS:] = [f"and {len(details) - _MAX_DETAILS} more"]
-    if is_etcd_broken:
-        advice = "lost quorum and etcd alarms cannot be accepted or waived, so repair etcd first"
-    else:
-        advice = _offer_acceptance(members)
     if main.cause == node_cause(main.where):
         advice = f"to go on without this node, add {format_skip_option(main.where)}\n{advice}"
     diagnose = (*main.diagnose, *list_further_steps(main))
@@ -300,7 +305,7 @@ def _describe_problem(problem: Problem, *, is_etcd_broken: bool) -> Finding:
         },
     )
     check = f"to run only this check: `{COMMAND_NAME} health {main.check}`"
-    hint = Hint("\n".join((*diagnose, *fix, check, advice)))
+    hint = Hint("\n".join((*diagnose, *fix, check, *advice.splitlines())))
     return finding.copy_with(hint=hint, diagnose=diagnose, fix=fix)
 
 

@@ -144,6 +144,11 @@ def test_a_field_that_resembles_no_known_one_is_ignored(site):
         ({}, "has no certificate, token, password or `exec`"),
         ({"token": TOKEN, "auth-provider": {"name": "oidc"}}, "logs in with an `auth-provider`"),
         ({"token": TOKEN, "as-user": "hush"}, "the field `as-user` in its user"),
+        (
+            {"token": TOKEN, "authProvider": {"name": "oidc"}},
+            "the field `authProvider` in its user",
+        ),
+        ({"exec": PLUGIN | {"as-groups": ["hush"]}}, "the field `as-groups` in its"),
         ({"token-file": "hush"}, "the field `token-file` in its user"),
         ({"token": TOKEN, "token hush4": "x"}, "a field with an unusual name"),
         ({"token": 12345678}, "the field `token` in its user must be a string"),

@@ -289,7 +289,7 @@ def test_rke2_is_found_under_another_prefix_and_data_directory(lab):
     results = lab.run_all(["H1", "H3", "H11", "H15", "H29"], *moved)
     assert [result.text for result in results.values() if result.findings] == []
     advice = lab.run("H7", *moved, fault("etcd-alarm")).text
-    assert f"on {SERVER}: sudo /opt/data/bin/crictl" in advice
+    assert f"on {SERVER}: etcdctl() ( sudo /opt/data/bin/crictl" in advice
 
 
 def test_a_snapshot_that_was_verified_is_missed_when_it_is_deleted(lab):

@@ -253,7 +253,7 @@ def test_keepalived_is_started_after_the_other_repairs_of_its_node(run_gates, fa
     first, last = run_gates(PHASE_C, {"keepalived-stopped": "rke-cp01"}, fault)
     assert headline in first.headline
     assert first.status is CardStatus.STOP
-    assert "systemctl start --no-block keepalived" in get_text(last)
+    assert "systemctl start keepalived --no-block" in get_text(last)
 
 
 def test_keepalived_does_not_wait_for_a_fault_of_another_node(run_gates):

@@ -17,6 +17,7 @@ from selftests.operations.health.core.test_cards import cards_of
 from selftests.operations.rolls.before.test_health_gates import accept_as_printed
 from selftests.session.suite import suite
 
+SERVERS = ("rke-cp01", "rke-cp02", "rke-cp03")
 DEAD_API = Finding("its API server is not ready", code="H35.not-ready", where="rke-cp01")
 
 
@@ -69,25 +70,63 @@ def test_a_node_whose_repair_is_withheld_keeps_its_own_card():
     assert len(cards_of([build_expiry("a1"), build_expiry("a2", "Do not restart a2 yet.")])) == 2
 
 
+def test_merging_takes_no_start_ahead_of_a_fault_of_its_node():
+    starts = [build_start(where=name, cause=f"keepalived {name}") for name in SERVERS]
+    cards = cards_of(starts, [DEAD_API.copy_with(where="rke-cp02")])
+    assert [card.headline[:8] for card in cards] == ["rke-cp01", "rke-cp02", "rke-cp02"]
+    assert cards[0].rows["observed"] == ["the same on rke-cp03"]
+    assert cards[1].gate_names == "H35.not-ready"
+
+
+def test_a_restart_waits_for_its_host_but_not_for_what_it_repairs():
+    restart = build_start(Effect.STOPS_NODE, "H1.expiry")
+    full = Finding("is full", code="H11.disk", where="rke-cp01", urgency=Urgency.AT_RISK)
+    assert list_codes(restart, full) == ["H11.disk", "H1.expiry"]
+    assert list_codes(restart, DEAD_API) == ["H1.expiry", "H35.not-ready"]
+
+
+def run_health(tmp_path, faults, *arguments, **environment):
+    scenario = tmp_path / "night.yaml"
+    scenario.write_text(json.dumps({"name": "a night", "faults": faults}))
+    options = ["--lab", f"--reports={tmp_path}/reports", f"--scenario={scenario}"]
+    return suite("-m", "health", *arguments, *options, **environment).screen
+
+
 @pytest.mark.thorough
 def test_an_outage_with_expired_certificates_and_a_full_disk_fits_on_a_screen(tmp_path):
-    servers = ("rke-cp01", "rke-cp02", "rke-cp03")
     faults = [
-        *({"api-refused": name} for name in servers),
-        *({"certificates-end": {"node": name, "days": -1}} for name in servers),
+        *({"api-refused": name} for name in SERVERS),
+        *({"certificates-end": {"node": name, "days": -1}} for name in SERVERS),
         {"disk-full": {"host": "rke-cp02"}},
     ]
-    scenario = tmp_path / "night.yaml"
-    scenario.write_text(json.dumps({"name": "an outage", "faults": faults}))
-    options = ["--lab", f"--reports={tmp_path}/reports", f"--scenario={scenario}"]
 
-    screen = suite("health", *options, is_command=True).screen
+    screen = run_health(tmp_path, faults)
 
     _, *cards = re.split(r"(?m)^(?:FAIL|UNKNOWN)  ", screen)
-    assert [card.split()[0] for card in cards] == ["H1.expiry", "H11.disk", "H24.vip"]
+    assert [card.split()[0] for card in cards] == ["H1.expiry", "H11.disk", "H1.expiry", "H24.vip"]
     assert len(screen.splitlines()) <= 45
-    for name in servers:
-        assert f"on {name}: sudo systemctl start --no-block rke2-server" in cards[0]
+    for name, card in zip(SERVERS, (cards[0], cards[2], cards[0]), strict=True):
+        assert f"on {name}: sudo systemctl start --no-block rke2-server" in card
+
+
+@pytest.mark.thorough
+def test_the_restarts_of_working_servers_wait_for_each_other(tmp_path):
+    faults = [{"certificates-end": {"node": name, "days": 3}} for name in SERVERS]
+    screen = run_health(tmp_path, faults)
+    assert screen.count("sudo systemctl restart rke2-server.service\n") == 3
+
+
+@pytest.mark.thorough
+def test_a_bug_in_the_survey_also_withholds_the_start_of_an_examination(tmp_path):
+    (tmp_path / "planted.py").write_text(
+        "from rke2_acceptance.operations.diagnosis import survey\n"
+        "survey._has_several_clusters = None\n"
+    )
+    faults = [{"server-stopped": "rke-cp02"}]
+    assert "systemctl start" in run_health(tmp_path, faults)
+    screen = run_health(tmp_path, faults, "-p", "planted", fresh=True, PYTHONPATH=str(tmp_path))
+    assert "(TypeError)" in screen
+    assert "systemctl start" not in screen
 
 
 def test_merging_keeps_each_expected_value():
@@ -113,6 +152,11 @@ def test_a_roll_names_the_check_and_offers_three_options_to_a_line():
     assert list(accept_as_printed(finding.hint)) == [f"H13.disabled=a{n}" for n in range(7)]
 
 
+def test_a_roll_offers_the_options_for_one_code_together():
+    disks = [Finding("is full", code="H11.disk", where=name, cause=name) for name in SERVERS]
+    assert [finding.hint.count("--accept") for finding in _report(disks)] == [3, 0, 0]
+
+
 def test_a_roll_offers_no_acceptance_if_a_check_could_not_run():
     full = Finding("is full", code="H11.disk", where="a1")
     unchecked = Finding("timed out", code="H8.unknown", level=Level.UNKNOWN, symptom_of=[full.id])
@@ -123,9 +167,7 @@ def test_a_roll_offers_no_acceptance_if_a_check_could_not_run():
 
 def test_no_printed_start_blocks():
     package = Path(rke2_acceptance.__file__).parent
-    start = re.compile(
-        r"""^[^#]*["'].*systemctl}? (?:start|restart|enable --now) (?!.*--no-block)"""
-    )
+    start = re.compile(r"""^[^#]*["'].*systemctl}? (?:start|restart|enable --now) (?!.*no.block)""")
     blocking = [
         line
         for layer in ("components", "operations", "records", "session")

@@ -405,7 +405,7 @@ def _add_keepalived_cause(causes: Causes, ctx: Context, host: _HostState) -> Que
     journal = yield or_unknown(ctx.query(Keepalived).journal.subquery(host.node, secret=True))
     line = "" if isinstance(journal, Unknown) else find_exit_reason(journal)
     details = [f"its journal: {sanitize(line, _MAX_TEXT_LENGTH)}"] if line else []
-    start = f"`{'sudo ' if host.node.login.sudo else ''}systemctl start --no-block keepalived`"
+    start = f"`{'sudo ' if host.node.login.sudo else ''}systemctl start keepalived --no-block`"
     if unit.active == "inactive" and not details:
         step = f"Find out whether it is meant to be off. If not, run {start} there."
     elif is_site:

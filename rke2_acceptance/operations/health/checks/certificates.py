@@ -55,10 +55,6 @@ if TYPE_CHECKING:
 _RENEWAL_PERIOD: Final = timedelta(days=120)
 _OLD_RENEWAL_PERIOD: Final = timedelta(days=90)
 _FIRST_WITH_LONGER_PERIOD: Final = ((1, 30, 13), (1, 31, 9), (1, 32, 5), (1, 33, 1))
-# A server gets ready only with a quorum, which may need the next server's new certificates.
-_ONE_AT_A_TIME: Final = (
-    "Do one node at a time, and wait until its RKE2 is active again, unless the API is down."
-)
 
 
 class AdminKubeconfig(Observer):
@@ -338,7 +334,9 @@ def _check_renewable(
         if started := _find_futile_restart(ctx, node, finding.id, expiry):
             finding = finding.copy_with(
                 details=(f"RKE2 started at {format_minute(started)}, and did not renew it.",),
-                fix=declare_steps(Effect.STOPS_NODE, *_list_rotation_steps(ctx, node, code)),
+                fix=declare_steps(
+                    Effect.STOPS_NODE, *_list_rotation_steps(ctx, node, code, expiry)
+                ),
             )
         yield finding
 
@@ -358,16 +356,31 @@ def _find_futile_restart(
     return None
 
 
-def _list_rotation_steps(ctx: HealthContext, node: Node, code: str) -> Iterator[str]:
+def _describe_pacing(ctx: HealthContext, expiry: datetime) -> tuple[str, str]:
+    """Return how to go from one node to the next, and the option that a start needs for that.
+
+    A start that blocks keeps a working cluster from losing two servers at once. After the expiry it
+    might never return, because the quorum may need the next server's new certificates.
+    """
+    if expiry > ctx.now:
+        return "Do one node at a time.", ""
+    wait = "While any server's API answers, wait until RKE2 is active before you go on."
+    return f"Do one node at a time. {wait}", " --no-block"
+
+
+def _list_rotation_steps(
+    ctx: HealthContext, node: Node, code: str, expiry: datetime
+) -> Iterator[str]:
     """Yield the steps that replace a certificate which a restart has not renewed."""
     if ctx.cluster.has(Part.RANCHER_PROVISIONED):
         yield "Use Rotate Certificates in Rancher."
     else:
         unit = get_rke2_unit_name(node)
-        yield f"Rotate the certificates. {_ONE_AT_A_TIME}"
+        pacing, no_block = _describe_pacing(ctx, expiry)
+        yield f"Rotate the certificates. {pacing}"
         yield f"on {node.name}: sudo systemctl stop {unit}"
         yield ctx.query(Installation).format_command(node, "certificate rotate")
-        yield f"on {node.name}: sudo systemctl start --no-block {unit}"
+        yield f"on {node.name}: sudo systemctl start{no_block} {unit}"
     if code == "H2.expiry":
         # RKE2 caches this certificate in both places (rancher/rke2#4372, k3s-io/k3s#3144).
         yield (
@@ -398,10 +411,11 @@ def _format_renewal_steps(
         return (Fix(advice, Effect.STOPS_NODE),)
     # RKE2 can crash-loop if it starts while etcd is full, but an expired certificate cannot wait.
     caution = ", but wait if etcd is full" if expiry > ctx.now else ""
+    pacing, no_block = _describe_pacing(ctx, expiry)
     return declare_steps(
         Effect.STOPS_NODE,
-        f"A restart renews it{caution}. {_ONE_AT_A_TIME}",
-        f"on {node_name}: sudo systemctl restart {unit} --no-block",
+        f"A restart renews it{caution}. {pacing}",
+        f"on {node_name}: sudo systemctl restart {unit}{no_block}",
     )
 
 

@@ -126,13 +126,24 @@ def _describe_problems(
     problems: Iterable[Problem], records: Collection[GateRecord], *, is_stored: bool
 ) -> list[tuple[Problem, dict[str, list[str]]]]:
     """Return each problem with its rows. The same problem on several nodes becomes one."""
-    groups: dict[object, list[tuple[Problem, dict[str, list[str]]]]] = {}
+    groups: list[list[tuple[Problem, dict[str, list[str]]]]] = []
+    positions_by_key: dict[object, list[int]] = {}
+    positions: dict[int, int] = {}
     for index, problem in enumerate(problems):
         rows = _build_rows(problem, is_stored=is_stored)
         rows = explain_health_rows(rows, [*problem.findings, *problem.symptoms], records)
-        groups.setdefault(_get_merge_key(problem, rows) or index, []).append((problem, rows))
+        # Merging must not take a start ahead of a card for which it waits.
+        earliest = max(
+            (positions.get(id(other), -1) for other in problem.prerequisites), default=-1
+        )
+        candidates = positions_by_key.setdefault(_get_merge_key(problem, rows) or index, [])
+        if not candidates or candidates[-1] < earliest:
+            candidates.append(len(groups))
+            groups.append([])
+        position = positions[id(problem)] = next(at for at in candidates if at >= earliest)
+        groups[position].append((problem, rows))
     described = []
-    for group in groups.values():
+    for group in groups:
         problem, rows = group[0]
         if group[1:]:
             problem = Problem(

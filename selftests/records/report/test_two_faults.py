@@ -15,9 +15,9 @@ from rke2_acceptance.records.report.findings import _build_hint_rows
 from rke2_acceptance.session.rolls.health import _report
 from selftests.operations.health.core.test_cards import cards_of
 from selftests.operations.rolls.before.test_health_gates import accept_as_printed
+from selftests.passed import CONTROL_PLANES, WORKERS
 from selftests.session.suite import suite
 
-SERVERS = ("rke-cp01", "rke-cp02", "rke-cp03")
 DEAD_API = Finding("its API server is not ready", code="H35.not-ready", where="rke-cp01")
 
 
@@ -71,11 +71,9 @@ def test_a_node_whose_repair_is_withheld_keeps_its_own_card():
 
 
 def test_merging_takes_no_start_ahead_of_a_fault_of_its_node():
-    starts = [build_start(where=name, cause=f"keepalived {name}") for name in SERVERS]
+    starts = [build_start(where=name, cause=f"keepalived {name}") for name in CONTROL_PLANES]
     cards = cards_of(starts, [DEAD_API.copy_with(where="rke-cp02")])
-    assert [card.headline[:8] for card in cards] == ["rke-cp01", "rke-cp02", "rke-cp02"]
-    assert cards[0].rows["observed"] == ["the same on rke-cp03"]
-    assert cards[1].gate_names == "H35.not-ready"
+    assert [card.gate_names for card in cards] == ["H35.not-ready", "H24.stopped"]
 
 
 def test_a_restart_waits_for_its_host_but_not_for_what_it_repairs():
@@ -95,23 +93,24 @@ def run_health(tmp_path, faults, *arguments, **environment):
 @pytest.mark.thorough
 def test_an_outage_with_expired_certificates_and_a_full_disk_fits_on_a_screen(tmp_path):
     faults = [
-        *({"api-refused": name} for name in SERVERS),
-        *({"certificates-end": {"node": name, "days": -1}} for name in SERVERS),
+        *({"api-refused": name} for name in CONTROL_PLANES),
+        *({"certificates-end": {"node": name, "days": -1}} for name in (*CONTROL_PLANES, *WORKERS)),
         {"disk-full": {"host": "rke-cp02"}},
     ]
 
     screen = run_health(tmp_path, faults)
 
     _, *cards = re.split(r"(?m)^(?:FAIL|UNKNOWN)  ", screen)
-    assert [card.split()[0] for card in cards] == ["H1.expiry", "H11.disk", "H1.expiry", "H24.vip"]
+    assert [card.split()[0] for card in cards] == ["H11.disk", "H1.expiry", "H24.vip", "H1.expiry"]
     assert len(screen.splitlines()) <= 45
-    for name, card in zip(SERVERS, (cards[0], cards[2], cards[0]), strict=True):
-        assert f"on {name}: sudo systemctl start --no-block rke2-server" in card
+    assert "Remove old logs" in cards[0]
+    for name in CONTROL_PLANES:
+        assert f"on {name}: sudo systemctl start --no-block rke2-server" in cards[1]
 
 
 @pytest.mark.thorough
 def test_the_restarts_of_working_servers_wait_for_each_other(tmp_path):
-    faults = [{"certificates-end": {"node": name, "days": 3}} for name in SERVERS]
+    faults = [{"certificates-end": {"node": name, "days": 3}} for name in CONTROL_PLANES]
     screen = run_health(tmp_path, faults)
     assert screen.count("sudo systemctl restart rke2-server.service\n") == 3
 
@@ -153,7 +152,7 @@ def test_a_roll_names_the_check_and_offers_three_options_to_a_line():
 
 
 def test_a_roll_offers_the_options_for_one_code_together():
-    disks = [Finding("is full", code="H11.disk", where=name, cause=name) for name in SERVERS]
+    disks = [Finding("is full", code="H11.disk", where=name, cause=name) for name in CONTROL_PLANES]
     assert [finding.hint.count("--accept") for finding in _report(disks)] == [3, 0, 0]
 
 

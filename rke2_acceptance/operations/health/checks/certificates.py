@@ -363,9 +363,8 @@ def _describe_pacing(ctx: HealthContext, expiry: datetime) -> tuple[str, str]:
     might never return, because the quorum may need the next server's new certificates.
     """
     if expiry > ctx.now:
-        return "Do one node at a time.", ""
-    wait = "While any server's API answers, wait until RKE2 is active before you go on."
-    return f"Do one node at a time. {wait}", " --no-block"
+        return "one node at a time.", ""
+    return "one node at a time. Wait for each to be active, unless no API answers.", " --no-block"
 
 
 def _list_rotation_steps(
@@ -377,7 +376,7 @@ def _list_rotation_steps(
     else:
         unit = get_rke2_unit_name(node)
         pacing, no_block = _describe_pacing(ctx, expiry)
-        yield f"Rotate the certificates. {pacing}"
+        yield f"Rotate on {pacing}"
         yield f"on {node.name}: sudo systemctl stop {unit}"
         yield ctx.query(Installation).format_command(node, "certificate rotate")
         yield f"on {node.name}: sudo systemctl start{no_block} {unit}"
@@ -414,7 +413,7 @@ def _format_renewal_steps(
     pacing, no_block = _describe_pacing(ctx, expiry)
     return declare_steps(
         Effect.STOPS_NODE,
-        f"A restart renews it{caution}. {pacing}",
+        f"A restart renews it{caution}. Restart {pacing}",
         f"on {node_name}: sudo systemctl restart {unit}{no_block}",
     )
 

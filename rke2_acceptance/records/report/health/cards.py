@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 from datetime import timedelta
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Final, TypeAlias
 
 from rke2_acceptance.cluster.queries.finding_catalog import list_shown_repair_steps
 from rke2_acceptance.cluster.queries.findings import Finding, Level
@@ -17,7 +17,10 @@ from rke2_acceptance.records.applylog.health.results import RESULTS, get_finding
 from rke2_acceptance.records.applylog.network import SUSPECTED
 from rke2_acceptance.records.applylog.record import dict_or_empty, list_or_empty
 from rke2_acceptance.records.report.cards import FAILING_VERDICTS, Card, CardStatus
-from rke2_acceptance.records.report.evidence_order import list_logged_effects
+from rke2_acceptance.records.report.evidence_order import (
+    list_logged_effects,
+    put_prerequisites_first,
+)
 from rke2_acceptance.records.report.explanations import explain_health_rows
 from rke2_acceptance.records.report.findings import unique_nonempty
 from rke2_acceptance.records.report.problems import Problem, group_by_cause
@@ -35,6 +38,8 @@ if TYPE_CHECKING:
     from rke2_acceptance.records.applylog.explanations import Explanation
     from rke2_acceptance.records.applylog.record import GateRecord
     from rke2_acceptance.records.applylog.state.log_state import LogState
+
+_Described: TypeAlias = "tuple[Problem, dict[str, list[str]]]"
 
 _MAX_NAMED_CHECKS: Final = 8
 _MAX_NODES_WITH_STEPS: Final = 5
@@ -124,26 +129,15 @@ def _list_checks(problem: Problem) -> list[str]:
 
 def _describe_problems(
     problems: Iterable[Problem], records: Collection[GateRecord], *, is_stored: bool
-) -> list[tuple[Problem, dict[str, list[str]]]]:
+) -> list[_Described]:
     """Return each problem with its rows. The same problem on several nodes becomes one."""
-    groups: list[list[tuple[Problem, dict[str, list[str]]]]] = []
-    positions_by_key: dict[object, list[int]] = {}
-    positions: dict[int, int] = {}
+    groups: dict[object, list[_Described]] = {}
     for index, problem in enumerate(problems):
         rows = _build_rows(problem, is_stored=is_stored)
         rows = explain_health_rows(rows, [*problem.findings, *problem.symptoms], records)
-        # Merging must not take a start ahead of a card for which it waits.
-        earliest = max(
-            (positions.get(id(other), -1) for other in problem.prerequisites), default=-1
-        )
-        candidates = positions_by_key.setdefault(_get_merge_key(problem, rows) or index, [])
-        if not candidates or candidates[-1] < earliest:
-            candidates.append(len(groups))
-            groups.append([])
-        position = positions[id(problem)] = next(at for at in candidates if at >= earliest)
-        groups[position].append((problem, rows))
-    described = []
-    for group in groups:
+        groups.setdefault(_get_merge_key(problem, rows) or index, []).append((problem, rows))
+    described: list[_Described] = []
+    for group in put_prerequisites_first(list(groups.values()), _has_prerequisite_in):
         problem, rows = group[0]
         if group[1:]:
             problem = Problem(
@@ -152,11 +146,19 @@ def _describe_problems(
             )
             merged = _build_rows(problem, is_stored=is_stored)
             rows |= {label: merged[label] for label in ("observed", "effects")}
+            # The agents' card need not repeat at length what the servers' card has shown.
+            is_repeated = any(earlier.main.code == problem.main.code for earlier, _ in described)
             for label in ("diagnose", "fix"):
                 steps = {member.main.where: own_rows[label] for member, own_rows in group}
-                rows[label] = _repeat_for_nodes(steps)
+                rows[label] = _repeat_for_nodes(steps, 1 if is_repeated else _MAX_NODES_WITH_STEPS)
         described.append((problem, rows))
     return described
+
+
+def _has_prerequisite_in(group: Iterable[_Described], others: Iterable[_Described]) -> bool:
+    """Return whether a problem that shares a card waits for one on the other card."""
+    awaited = {id(other) for problem, _ in group for other in problem.prerequisites}
+    return bool(awaited) and any(id(other) in awaited for other, _ in others)
 
 
 def _get_merge_key(problem: Problem, rows: dict[str, list[str]]) -> tuple[object, ...]:
@@ -172,7 +174,7 @@ def _get_merge_key(problem: Problem, rows: dict[str, list[str]]) -> tuple[object
     return (main.code, problem.rank, main.level, main.waived, *texts)
 
 
-def _repeat_for_nodes(steps_by_node: dict[str, list[str]]) -> list[str]:
+def _repeat_for_nodes(steps_by_node: dict[str, list[str]], max_nodes: int) -> list[str]:
     """Return the steps of one node after those of the other, and what they share only once."""
     (first, steps), *others = steps_by_node.items()
     own = [index for index, step in enumerate(steps) if first in step]
@@ -180,9 +182,9 @@ def _repeat_for_nodes(steps_by_node: dict[str, list[str]]) -> list[str]:
         return steps
     start, end = own[0], own[-1] + 1
     lines = steps[:end]
-    for _, other_steps in others[: _MAX_NODES_WITH_STEPS - 1]:
+    for _, other_steps in others[: max_nodes - 1]:
         lines += other_steps[start:end]
-    if remaining := list(steps_by_node)[_MAX_NODES_WITH_STEPS:]:
+    if remaining := list(steps_by_node)[max_nodes:]:
         lines.append(f"Then do the same on {format_first_names(remaining, 5)}.")
     return [*lines, *steps[end:]]
 

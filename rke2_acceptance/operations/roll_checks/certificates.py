@@ -103,6 +103,6 @@ def format_rotation(cluster: Cluster, node: Node) -> str:
     steps = (
         f"systemctl stop {unit}",
         f"{RKE2} certificate rotate",
-        f"systemctl start --no-block {unit}",
+        f"systemctl start {unit} --no-block",
     )
     return "\n".join(format_advice(cluster, node, f"sudo {step}") for step in steps)

@@ -105,7 +105,7 @@ def test_an_outage_with_expired_certificates_and_a_full_disk_fits_on_a_screen(tm
     assert len(screen.splitlines()) <= 45
     assert "Remove old logs" in cards[0]
     for name in CONTROL_PLANES:
-        assert f"on {name}: sudo systemctl start --no-block rke2-server" in cards[1]
+        assert f"on {name}: sudo systemctl start rke2-server.service --no-block" in cards[1]
 
 
 @pytest.mark.thorough

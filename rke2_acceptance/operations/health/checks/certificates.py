@@ -379,7 +379,7 @@ def _list_rotation_steps(
         yield f"Rotate on {pacing}"
         yield f"on {node.name}: sudo systemctl stop {unit}"
         yield ctx.query(Installation).format_command(node, "certificate rotate")
-        yield f"on {node.name}: sudo systemctl start{no_block} {unit}"
+        yield f"on {node.name}: sudo systemctl start {unit}{no_block}"
     if code == "H2.expiry":
         # RKE2 caches this certificate in both places (rancher/rke2#4372, k3s-io/k3s#3144).
         yield (

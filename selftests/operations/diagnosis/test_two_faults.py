@@ -7,6 +7,7 @@ import pytest
 
 from rke2_acceptance.cluster.queries.findings import Finding
 from rke2_acceptance.cluster.queries.results import ParseError
+from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.components.etcd.clusters import EtcdClusters
 from rke2_acceptance.components.etcd.start_hazards import ServerStarts
 from rke2_acceptance.operations.diagnosis import stop_obstacles
@@ -201,7 +202,7 @@ def test_servers_whose_certificates_have_all_expired_are_restarted(lab):
         assert RESTART in advise(lab, [RESTART], name, WITH_HEALTH)
 
 
-@pytest.mark.parametrize("error", [ParseError, KeyError])
+@pytest.mark.parametrize("error", [ParseError, InconclusiveError])
 def test_an_error_in_one_question_keeps_the_obstacle_of_another(lab, monkeypatch, error):
     changes, words = OBSTACLES[Question.REJOIN]
     lab.apply(*changes)
@@ -213,12 +214,12 @@ def test_an_error_in_one_question_keeps_the_obstacle_of_another(lab, monkeypatch
 
 def test_errors_in_all_questions_keep_a_failure_of_health(lab, monkeypatch):
     lab.apply(fault("disk-full", host=SECOND))
-    monkeypatch.setattr(stop_obstacles, "measure", fail(RuntimeError))
-    monkeypatch.setattr(Resources, "memory_available_percent", fail(RuntimeError))
+    monkeypatch.setattr(stop_obstacles, "measure", fail(ParseError))
+    monkeypatch.setattr(Resources, "memory_available_percent", fail(ParseError))
     assert "100 % full" in advise(lab, [RESTART], SECOND, WITH_HEALTH)[0]
 
 
-@pytest.mark.parametrize("error", [ParseError, KeyError])
+@pytest.mark.parametrize("error", [ParseError, InconclusiveError])
 def test_an_error_in_one_question_keeps_the_hazard_of_another(lab, monkeypatch, error):
     lab.apply(*stop(FIRST), reset(FIRST), configure(FIRST, "cluster-reset: true"))
     list_questions = ServerStarts.list_questions

@@ -46,7 +46,7 @@ def test_lost_quorum_names_only_the_stopped_members_with_ipv6_first(lab):
 @pytest.mark.thorough
 def test_advice_names_the_address_of_etcd(lab):
     result = lab.run("H7", *IPV6_FIRST, fault("etcd-alarm"))
-    assert "--endpoints='https://[::1]:2379' alarm disarm" in result.text
+    assert "--endpoints='https://[::1]:2379' \"$@\" )" in result.text
 
 
 @pytest.mark.thorough

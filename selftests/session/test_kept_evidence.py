@@ -102,10 +102,10 @@ def test_health_keeps_only_a_response_that_it_could_not_parse(tmp_path):
 
 
 @pytest.mark.thorough
-def test_an_error_in_a_fixture_or_after_parsing_keeps_its_evidence(tmp_path):
+def test_an_error_in_a_users_fixture_or_check_keeps_only_the_size_of_a_reply(tmp_path):
     checks = tmp_path / "test_checks.py"
     checks.write_text(CHECKS)
     in_fixture, after_parsing = run_with_responses(tmp_path, {}, str(checks)).values()
-    assert "from-the-fixture\n" in [entry.get("stdout") for entry in in_fixture["evidence"]]
-    assert "the report has it as evidence" in after_parsing["summary"]
-    assert "gitVersion" in list_bodies(after_parsing)[0]
+    assert [entry.get("stdout") for entry in in_fixture["evidence"]] == ["[not kept: 17 bytes]"]
+    assert "the response could not be parsed" in after_parsing["summary"]
+    assert list_bodies(after_parsing)[0].startswith("[not kept: ")

@@ -69,7 +69,7 @@ def test_two_vip_holders_are_reported_before_a_missing_attestation(tmp_path):
 def test_output_of_a_login_shell_does_not_change_the_cluster_identity(tmp_path):
     result = run(pass_all_before(tmp_path, Phase.C), "--gate=C.4", faults=["login-prints"])
     assert result.status == 0, result.text
-    assert "rke-cp01: the login shell prints" in result.text
+    assert "rke-cp01, rke-cp02, rke-cp03: the login shell prints" in result.text
     assert run(tmp_path, "--ping", faults=["login-prints"]).status == 0
 
 

@@ -45,7 +45,9 @@ def finish_restore(world, *, is_elsewhere=False):
 def _add_run(world, gate, step_fields, *, is_over=False):
     """Log a run of one gate of a restore, which also records one step."""
     ledger = world.ledger
-    start = next(line for line in reversed(ledger.lines) if line.kind is LineKind.RUN_START)
+    starts = (line for line in reversed(ledger.lines) if line.kind is LineKind.RUN_START)
+    # With the fields of a roll's run, this one would belong to that roll.
+    start = next(line for line in starts if "roll_step" not in line.fields)
     progress = {"attempt": world.restore, "is_over": is_over}
     record = build_record(f"restore.{gate}", facts={PROGRESS: progress})
     ledger.begin_run()

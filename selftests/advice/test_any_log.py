@@ -66,6 +66,13 @@ def test_a_rebuilt_cluster_inherits_no_gate_that_was_not_done():
     assert find_violation("done", steps, compares_views=False) == ""
 
 
+@pytest.mark.thorough
+@pytest.mark.parametrize("roll", [("upgrade", "abandoned"), ("replace_with_roll", 0)])
+def test_a_restore_right_after_a_roll_meets_its_row(roll):
+    steps = [roll, ("restore_with_gates", "is finished")]
+    assert find_violation("running", steps, compares_views=False) == ""
+
+
 # In two parts, the sequences use two cores.
 @pytest.mark.thorough
 @pytest.mark.extended

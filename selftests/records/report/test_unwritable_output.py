@@ -39,9 +39,11 @@ def damage(ledger):
 @pytest.mark.parametrize("command", COMMANDS)
 def test_full_disk_prints_one_message(ledger, command):
     result = shell(ledger, command, ">/dev/full")
-    assert (result.returncode, result.stdout) == (2, "")
+    # A command's own failure comes first, and `dod` fails because this log is not complete.
+    status = 1 if command == "dod" else 2
+    assert (result.returncode, result.stdout) == (status, "")
     assert result.stderr == "the output could not be written: No space left on device\n"
-    assert shell(ledger, command, ">/dev/full 2>/dev/full").returncode == 2
+    assert shell(ledger, command, ">/dev/full 2>/dev/full").returncode == status
 
 
 @pytest.mark.thorough

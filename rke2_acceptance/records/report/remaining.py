@@ -109,8 +109,10 @@ def format_remaining_steps(standing: Standing, log: LogState, *, is_brief: bool)
     yield f"{len(steps)} steps remain. Go on only if a command exits 0."
     previous_phase = None
     for number, step in enumerate(steps, start=1):
-        phase = graph.get_gate(step.gate_ids[0]).phase
-        if phase is not previous_phase:
+        *earlier, phase = dict.fromkeys(graph.get_gate(gate_id).phase for gate_id in step.gate_ids)
+        if earlier:
+            yield f"phases {', '.join(other.value for other in earlier)} and {phase.value}"
+        elif phase is not previous_phase:
             yield f"phase {phase.value}, {to_single_line(graph.procedure.step_titles[phase])}"
         previous_phase = phase
         lines = [*step.preparation, *step.instructions]

@@ -15,8 +15,10 @@ Each seed draws a sequence of 30 steps for the state machine, which asserts thes
 
 import pytest
 
+from rke2_acceptance.records.report.remaining import format_remaining_steps
+from rke2_acceptance.records.standing.decision import compute_standing
 from selftests.advice.simulation import disconnect_hosts
-from selftests.advice.state_machine import draw_sequence, find_violation, shorten_sequence
+from selftests.advice.state_machine import draw_sequence, find_violation, replay, shorten_sequence
 
 SEQUENCES = 2_000
 SEQUENCES_IN_CI = 60
@@ -71,6 +73,36 @@ def test_a_rebuilt_cluster_inherits_no_gate_that_was_not_done():
 def test_a_restore_right_after_a_roll_meets_its_row(roll):
     steps = [roll, ("restore_with_gates", "is finished")]
     assert find_violation("running", steps, compares_views=False) == ""
+
+
+@pytest.mark.thorough
+def test_an_acceptance_in_a_later_phase_does_not_block_the_restore_test():
+    steps = [("wipe_and_rebuild",), ("withdraw", "F1.b"), ("accept_failure", "B.8")]
+    assert find_violation("adopted", steps, compares_views=False) == ""
+
+
+@pytest.mark.thorough
+def test_a_failed_drill_waits_until_a_cluster_with_a_new_server_is_identified():
+    steps = [
+        ("drill", "C.5", "is not undone"),
+        ("replace_with_roll", 4),
+        ("lose_connection", "--gate=0.1"),
+    ]
+    assert find_violation("before F6", steps, compares_views=False) == ""
+
+
+@pytest.mark.thorough
+@pytest.mark.parametrize("roll", [("upgrade",), ("replace_with_roll", 1), ("replace_with_roll", 4)])
+def test_one_command_leads_back_to_done_after_a_roll(roll):
+    assert replay("done", [roll]).read_next_step() is not None
+    assert replay("done", [roll, ("follow_advice",)]).read_next_step() is None
+
+
+@pytest.mark.thorough
+def test_the_step_after_a_replacement_is_headed_by_all_of_its_phases():
+    log = replay("done", [("replace_with_roll", 1), ("withdraw", "0.3")]).log
+    lines = format_remaining_steps(compute_standing(log), log, is_brief=False)
+    assert "phases B, C, D, D2 and F" in list(lines)
 
 
 # In two parts, the sequences use two cores.

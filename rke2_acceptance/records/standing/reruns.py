@@ -86,10 +86,12 @@ def find_unblocked_failure(
         return any(gate.id in later_ids for gate in graph.list_step_gates(prerequisite.phase))
 
     def waits_for_new_nodes(gate: Gate) -> bool:
-        """Return whether a drill would repeat a gate for nodes that lack that gate's own checks."""
+        """Return whether a drill needs a gate for new nodes that its run could not repeat."""
         gaps = evaluator.list_coverage_gaps(gate) if gate.needs_authorization else []
         earlier = (other for gap in gaps for other in graph.list_prerequisites(gap.gate))
-        return any(other.id in open_ids for other in earlier)
+        # A run repeats nothing before its drill unless the log has identified the cluster.
+        cannot_repeat = bool(gaps and log.current.unidentified_line)
+        return cannot_repeat or any(other.id in open_ids for other in earlier)
 
     for record in sorted(failing, key=waits_for_refusal):
         selected = _add_stale_prerequisites(list_gates_to_rerun(record, graph), stale_ids, graph)

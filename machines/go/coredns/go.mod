@@ -1,6 +1,6 @@
 module rke2-acceptance.invalid/coredns
 
-go 1.26.0
+go 1.27.0
 
 // The other versions are those in ../kubernetes, so that Go compiles the shared packages only once.
 require github.com/coredns/coredns v1.13.1

@@ -1,3 +1,3 @@
 module rke2-acceptance.invalid/rke2
 
-go 1.26.0
+go 1.27.0

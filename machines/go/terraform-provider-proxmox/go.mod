@@ -1,6 +1,6 @@
 module rke2-acceptance.invalid/terraform-provider-proxmox
 
-go 1.26.0
+go 1.27.0
 
 require github.com/hashicorp/terraform-plugin-sdk/v2 v2.38.1
 

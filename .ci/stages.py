@@ -56,7 +56,7 @@ def read_stamps(stage: str) -> list[Stamp]:
     for path in sorted((CHECKS / stage).glob("*/stamp.json"), reverse=True):
         try:
             stamps.append(Stamp(**json.loads(path.read_bytes())))
-        except (TypeError, ValueError):
+        except TypeError, ValueError:
             stamps.append(Stamp(path.parent.name, "an unknown commit"))
     return stamps
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import argparse
 from statistics import median
-from typing import TYPE_CHECKING, Final, TypeAlias
+from typing import TYPE_CHECKING, Final
 
 from bench.contestants import SUITE_NAME
 from bench.figures import ROUND_TRIP_SECONDS, format_markdown_table, report_goals
@@ -14,7 +14,7 @@ from bench.turn import measure_cold_start, prepare_other_tools
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
 
-Timings: TypeAlias = dict[tuple[str, str], list[float]]
+type Timings = dict[tuple[str, str], list[float]]
 """The durations on one cluster, by tool and action."""
 
 RIVAL_NAME: Final = "testinfra ssh, shared"

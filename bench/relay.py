@@ -68,12 +68,10 @@ class Relay:
         except ConnectionError:
             writer.close()
             return
-        # Python 3.11 prints a traceback for a connection that is open when the relay stops.
-        with contextlib.suppress(asyncio.CancelledError):
-            await asyncio.gather(
-                self._forward(reader, server_writer, replies=False),
-                self._forward(server_reader, writer, replies=True),
-            )
+        await asyncio.gather(
+            self._forward(reader, server_writer, replies=False),
+            self._forward(server_reader, writer, replies=True),
+        )
 
     async def _forward(
         self, source: asyncio.StreamReader, sink: asyncio.StreamWriter, *, replies: bool

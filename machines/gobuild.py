@@ -217,7 +217,7 @@ def build_go_module(module: GoModule) -> Path:
         return target
     if shutil.which("go") is None:
         raise LabError(
-            "the Go compiler is missing: install Go 1.26 or newer (go.dev/dl) and put it on PATH"
+            "the Go compiler is missing: install Go 1.27 or newer (go.dev/dl) and put it on PATH"
         )
     with dirs.build_atomically(target) as partial:
         partial.mkdir(parents=True)

@@ -2,22 +2,21 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, TypeAlias, TypeVar
+from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping
     from contextlib import AbstractContextManager
 
-_Subject = TypeVar("_Subject")
 
-Step: TypeAlias = "Callable[[str], AbstractContextManager[None]]"
+type Step = Callable[[str], AbstractContextManager[None]]
 """Counts and prints the result of the enclosed step, which has the given name."""
 
 
-def run_until_failure(
+def run_until_failure[Subject](
     step: Step,
-    actions: Mapping[str, Callable[[_Subject], None]],
-    subject: _Subject,
+    actions: Mapping[str, Callable[[Subject], None]],
+    subject: Subject,
     prefix: str = "",
 ) -> bool:
     """Run each action on the subject as a step until one fails, and return whether all passed."""

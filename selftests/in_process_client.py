@@ -78,7 +78,7 @@ class InProcessClient(RemoteClient):
                         status = chunk.rc
                     else:
                         (stderr if chunk.is_stderr else stdout).extend(chunk.data)
-        except (TimeoutError, LinkCutError):
+        except TimeoutError, LinkCutError:
             return None
         streams = [bytes(stdout), bytes(stderr)]
         has_login_noise = not all(stream.startswith(OUTPUT_START_MARKER) for stream in streams)

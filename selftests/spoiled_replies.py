@@ -83,7 +83,7 @@ class Replay:
         self._client.clear_cache()
         try:
             facts = check()
-        except (CheckFailedError, InconclusiveError):
+        except CheckFailedError, InconclusiveError:
             if subject is None:
                 raise
             return None

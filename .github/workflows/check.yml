@@ -16,14 +16,14 @@ jobs:
     timeout-minutes: 30
     env:
       # The lock files are generated on the oldest supported Python.
-      PYTHON: python3.11
+      PYTHON: python3.15
     steps:
       - uses: actions/checkout@v6
         with:
           persist-credentials: false
       - uses: actions/setup-python@v6
         with:
-          python-version: "3.11"
+          python-version: "3.15"
           cache: pip
           cache-dependency-path: requirements/*.lock
       - run: make rehearse

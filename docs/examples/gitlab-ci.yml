@@ -1,5 +1,5 @@
 # A GitLab job that runs the health checks in a scheduled pipeline.
-# Keep your inventory in the repository as inventories/default.yaml. The runner needs Python 3.11,
+# Keep your inventory in the repository as inventories/default.yaml. The runner needs Python 3.15,
 # git, and the SSH key and known_hosts that the inventory names.
 # Set RKE2_ACCEPTANCE_URL to the suite's git URL, and RKE2_WEBHOOK_URL as a masked variable.
 # GitLab may evict the cache, so archive reports/ if you need the apply log as a record.

@@ -187,6 +187,8 @@ def get_name(node: ast.stmt) -> str:
             return name
         case ast.AnnAssign(ast.Name(name)) | ast.Assign([ast.Name(name)]):
             return name
+        case ast.TypeAlias(ast.Name(name)):
+            return name
     return ""
 
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import json
 import secrets
-from typing import TYPE_CHECKING, Any, Final, TypeAlias
+from typing import TYPE_CHECKING, Any, Final
 
 import yaml
 
@@ -15,7 +15,7 @@ from machines.argocd.installation import NAMESPACE, kubectl
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
 
-Object: TypeAlias = dict[str, Any]
+type Object = dict[str, Any]
 
 ROOT: Final = "root"
 ROOT_PATH: Final = "kubernetes/platform"

@@ -25,7 +25,7 @@ def main() -> int:
             return status
         problem = describe_exhaustion(LostOutput.error)
     except (KeyboardInterrupt, RuntimeError, ImportError, MemoryError, OSError) as error:
-        # Python 3.11 and extension modules wrap an interrupt that arrives during an import.
+        # Extension modules wrap an interrupt that arrives during an import.
         if any(isinstance(cause, KeyboardInterrupt) for cause in (error, error.__context__)):
             print("Interrupted.", file=sys.stderr)
             return _INTERRUPTED_STATUS

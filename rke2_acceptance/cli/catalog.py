@@ -518,7 +518,7 @@ def _read_claims() -> dict[str, str]:
     for path in (SUITE_DIR / "tests").rglob("test_*.py"):
         try:
             tree = ast.parse(path.read_bytes())
-        except (OSError, SyntaxError, ValueError):
+        except OSError, SyntaxError, ValueError:
             continue  # A user's broken file must not hide the other descriptions.
         for node in tree.body:
             for decorator in node.decorator_list if isinstance(node, ast.FunctionDef) else ():

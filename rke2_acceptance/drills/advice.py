@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from typing import TYPE_CHECKING, Any
 
-from rke2_acceptance.cluster.queries.findings import H, reword
+from rke2_acceptance.cluster.queries.findings import reword
 from rke2_acceptance.cluster.transport.adaptation import adapt_command
 
 if TYPE_CHECKING:
@@ -14,7 +14,7 @@ if TYPE_CHECKING:
 _COMMAND_ON_HOST = re.compile(r"(?P<prefix>\b[Oo]n (?P<host>the node|[\w.-]+): )(?P<command>.*)")
 
 
-def adapt_advice(cluster: Cluster, advice: H) -> H:
+def adapt_advice[H: str](cluster: Cluster, advice: H) -> H:
     """Return the advice with each `on NODE: COMMAND` as it must be typed on that node."""
     names = {"the node", *(node.name for node in cluster.nodes)}
 

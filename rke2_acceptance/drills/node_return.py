@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Final, TypeAlias
+from typing import TYPE_CHECKING, Final
 
 from rke2_acceptance.cluster.queries.findings import (
     NO_HINT,
@@ -38,7 +38,7 @@ ALL_PARTS: Final = (*SERVICES, *PODS, NODE_OBJECT)
 _POD_STATUS_DELAY_SECONDS: Final = 15.0
 """A kubelet that could not report the status of its pods tries again every 10 seconds."""
 
-Baseline: TypeAlias = "dict[Node, frozenset[str]]"
+type Baseline = dict[Node, frozenset[str]]
 """The parts of each node that were healthy before a drill."""
 
 

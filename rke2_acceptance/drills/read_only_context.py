@@ -12,7 +12,7 @@ from contextlib import contextmanager
 from dataclasses import dataclass, field
 from functools import partial
 from operator import not_
-from typing import TYPE_CHECKING, Any, Protocol, TypeVar
+from typing import TYPE_CHECKING, Any, Protocol
 
 from rke2_acceptance.cluster.queries.deadline import Deadline
 from rke2_acceptance.cluster.queries.findings import check_all, format_findings, require_no_findings
@@ -41,7 +41,6 @@ if TYPE_CHECKING:
     from rke2_acceptance.drills.authorization import Authorization
     from rke2_acceptance.drills.locks import DrillLocks
 
-T = TypeVar("T")
 INTERRUPT_WITHOUT_UNDO = "stop at the next safe point without undoing anything"
 
 
@@ -238,7 +237,7 @@ class ReadOnlyContext:
         if self._recovery_deadline is None and (signal := self.get_pending_signal()):
             raise StopRequestedError(f"interrupted by {signal} during {self.gate}")
 
-    def or_placeholder(self, read: Callable[[], T], placeholder: T) -> T:
+    def or_placeholder[T](self, read: Callable[[], T], placeholder: T) -> T:
         """Return the result of `read`, or the placeholder under `--plan`.
 
         Args:
@@ -282,7 +281,7 @@ class ReadOnlyContext:
         """
         require_no_findings(self.evaluate(lambda: check_all(*checks)), failure_message)
 
-    def retry_once(self, read: Callable[[], T]) -> T:
+    def retry_once[T](self, read: Callable[[], T]) -> T:
         """Return the result of `read`, retrying once if it is inconclusive.
 
         The second attempt reconnects to a host that was unreachable.

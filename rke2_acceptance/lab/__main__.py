@@ -166,7 +166,8 @@ async def _run_control_line(lab: Lab, key: str, message: dict[str, Any]) -> None
 def _parse_roll(summary: dict[str, Any]) -> Roll:
     """Return the roll that `LabProcess.start_roll_step` has described. It has no events."""
     nodes = {name: NodeProgress(NodeStatus(status)) for name, status in summary["nodes"].items()}
-    return Roll(**summary | {"kind": RollKind(summary["kind"]), "nodes": nodes})
+    fields: dict[str, Any] = summary | {"kind": RollKind(summary["kind"]), "nodes": nodes}
+    return Roll(**fields)
 
 
 def _format_ssh_command(lab: Lab, machine: Machine, ssh_config: Path) -> str:

@@ -96,7 +96,7 @@ class LabProcess:
         try:
             self.process.stdin.write(json.dumps(message).encode() + b"\n")
             self.process.stdin.flush()
-        except (OSError, ValueError):
+        except OSError, ValueError:
             raise LabProcessError("the lab has exited; start the run again") from None
         timeout = _CONTROL_TIMEOUT_SECONDS + message.get("extra-seconds", 0)
         reply = _read_message(self.process, timeout)

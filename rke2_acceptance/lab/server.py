@@ -290,7 +290,7 @@ class Lab:
         """Return the last applied runbook phase from the state file, or phase 0 by default."""
         try:
             return Phase.from_name((self.state_directory / "applied").read_text(encoding="utf-8"))
-        except (OSError, ValueError):
+        except OSError, ValueError:
             return Phase.ZERO
 
     def _write_state_file(self, name: str, line: str) -> None:
@@ -319,7 +319,7 @@ def _is_lab_running(run_directory: Path) -> bool:
     """Return whether the process in the run directory's PID file is still running."""
     try:
         os.kill(int((run_directory / "pid").read_text(encoding="utf-8")), 0)
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return False
     return True
 

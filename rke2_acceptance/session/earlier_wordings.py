@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import re
 from dataclasses import dataclass, replace
-from typing import TYPE_CHECKING, Any, Final, TypeAlias
+from typing import TYPE_CHECKING, Any, Final
 
 from rke2_acceptance.cluster.queries.findings import Finding, format_findings, split_into_findings
 from rke2_acceptance.common.findings.verdicts import CheckFailedError
@@ -18,7 +18,7 @@ if TYPE_CHECKING:
 
     from rke2_acceptance.session.outcomes import GateAttempt
 
-_Revert: TypeAlias = "Callable[[Sequence[Finding]], Sequence[Finding]]"
+type _Revert = Callable[[Sequence[Finding]], Sequence[Finding]]
 _DRIFT_DETAILS: Final = {("drift was seen",), ("drift was not seen as OutOfSync",)}
 
 

@@ -129,7 +129,7 @@ def _ask_for_password() -> bytes:
         raise pytest.UsageError(
             "--ask-sudo-password needs a terminal; without one, use --sudo-password-file=FILE"
         ) from None
-    except (EOFError, KeyboardInterrupt, UnicodeError):
+    except EOFError, KeyboardInterrupt, UnicodeError:
         raise pytest.UsageError("--ask-sudo-password: no password was read") from None
     _validate_and_register(password, "--ask-sudo-password: the password")
     return password

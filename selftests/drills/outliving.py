@@ -9,7 +9,6 @@ import threading
 import time
 from contextlib import suppress
 from dataclasses import dataclass, field
-from typing import TypeVar
 
 from rke2_acceptance.components.restore_drill.seal import SEAL_DIR
 from rke2_acceptance.lab import inventory
@@ -22,8 +21,6 @@ from rke2_acceptance.lab.model.timeline import Delays
 from rke2_acceptance.lab.server import Lab, LabSettings
 from rke2_acceptance.lab.shell.interpreter import Shell
 from rke2_acceptance.lab.shell.streams import Streams
-
-T = TypeVar("T")
 
 LOCK = "/home/ubuntu/.rke2-acceptance/lab/lock"
 STOP = "/home/ubuntu/.rke2-acceptance/lab/STOP"

@@ -116,7 +116,7 @@ class ReadyzServer:
         try:
             while await self._exchange(reader, writer):
                 pass
-        except (ConnectionError, asyncio.IncompleteReadError, ssl.SSLError):
+        except ConnectionError, asyncio.IncompleteReadError, ssl.SSLError:
             pass
         finally:
             self._writers.discard(writer)

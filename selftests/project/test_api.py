@@ -18,10 +18,8 @@ def list_annotations(node):
         yield from (item.annotation for item in ast.walk(node.args) if isinstance(item, ast.arg))
     elif isinstance(node, ast.AnnAssign):
         yield node.annotation
-        if is_alias(node):
-            yield (
-                ast.parse(node.value.value) if isinstance(node.value, ast.Constant) else node.value
-            )
+    elif is_alias(node):
+        yield node.value
     elif isinstance(node, ast.ClassDef):
         yield from node.bases
         for member in node.body:
@@ -30,7 +28,9 @@ def list_annotations(node):
 
 
 def is_alias(node):
-    return isinstance(node, ast.AnnAssign) and ast.unparse(node.annotation) == "TypeAlias"
+    """Return whether it names a type. A plain assignment keeps a union usable in `isinstance`."""
+    is_assigned = isinstance(node, ast.Assign) and isinstance(node.value, ast.BinOp | ast.Subscript)
+    return is_assigned or isinstance(node, ast.TypeAlias)
 
 
 def find_node(module, name):
@@ -44,9 +44,7 @@ def list_mentioned_types(module, name):
     for annotation in filter(None, list_annotations(node)):
         for word in ast.walk(annotation):
             location = isinstance(word, ast.Name) and api_reference.locate(module, word.id)
-            if not location or re.match(
-                r"\w+ = (TypeVar|ParamSpec)", ast.unparse(find_node(*location))
-            ):
+            if not location:
                 continue
             yield location
             if word in bases or (is_alias(find_node(*location)) and location != (module, name)):

@@ -5,10 +5,10 @@ from datetime import datetime, timedelta
 from enum import IntEnum, StrEnum
 from ipaddress import IPv4Address, IPv6Address
 from pathlib import Path
-from typing import Final, Self, TypeAlias
+from typing import Final, Self
 
-IpAddress: TypeAlias = IPv4Address | IPv6Address
-HostAddress: TypeAlias = IpAddress | str
+IpAddress = IPv4Address | IPv6Address
+HostAddress = IpAddress | str
 """An IP address or a DNS name."""
 API_ONLY: Final = "API only"
 """What every output calls a run that has a kubeconfig and no SSH."""

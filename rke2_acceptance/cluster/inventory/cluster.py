@@ -410,7 +410,7 @@ class Cluster:
         return bool(self.discovery_errors) and all(node.unreachable_reason for node in self.nodes)
 
     @property
-    def with_skipped_nodes(self) -> "Cluster":
+    def with_skipped_nodes(self) -> Cluster:
         """Return the whole cluster, in which the nodes that a roll skips come last."""
         if not self.skipped_nodes:
             return self

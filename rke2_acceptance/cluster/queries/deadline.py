@@ -5,12 +5,12 @@ from __future__ import annotations
 import time
 from contextlib import contextmanager
 from datetime import UTC, datetime
-from typing import TYPE_CHECKING, TypeAlias
+from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
 
-Clock: TypeAlias = "Callable[[], float]"
+type Clock = Callable[[], float]
 
 WAIT_SLICE_SECONDS = 0.2
 """The longest single wait. A signal that arrives just before a wait does not end it."""

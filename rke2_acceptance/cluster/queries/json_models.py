@@ -10,7 +10,7 @@ import re
 from contextlib import suppress
 from datetime import datetime
 from ipaddress import IPv4Address, IPv4Network, ip_address
-from typing import TYPE_CHECKING, Annotated, Any, TypeAlias, TypeVar
+from typing import TYPE_CHECKING, Annotated, Any
 
 from msgspec import Meta, Struct, ValidationError, convert
 
@@ -19,8 +19,7 @@ from rke2_acceptance.cluster.queries.results import ParseError
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-JsonObject: TypeAlias = dict[str, Any]
-T = TypeVar("T")
+JsonObject = dict[str, Any]
 
 _TIMESTAMP_PATTERN = re.compile(r"\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(?:\.\d{1,9})?Z", re.ASCII)
 
@@ -86,7 +85,7 @@ def parse_optional_time(value: object) -> datetime | None:
     return None
 
 
-def _require_type(value: object, expected: type[T], description: str) -> T:
+def _require_type[T](value: object, expected: type[T], description: str) -> T:
     """Return the JSON value, or raise ParseError if it is not of the expected type."""
     if not isinstance(value, expected):
         raise ParseError(f"{description} is not {_JSON_TYPE_NAMES[expected]}")
@@ -103,7 +102,7 @@ class JsonModel(Struct, frozen=True, rename="camel"):
     """
 
 
-def convert_json(value: object, model: type[T]) -> T:
+def convert_json[T](value: object, model: type[T]) -> T:
     """Convert parsed JSON to the type `model`.
 
     Raises:
@@ -115,12 +114,12 @@ def convert_json(value: object, model: type[T]) -> T:
         raise ParseError(str(error)) from None
 
 
-def as_json(model: type[T]) -> Callable[[str], T]:
+def as_json[T](model: type[T]) -> Callable[[str], T]:
     """Return a function that parses a JSON document into the type `model`."""
     return lambda text: convert_json(parse_json(text), model)
 
 
-def parse_json_or_none(text: str, model: type[T]) -> T | None:
+def parse_json_or_none[T](text: str, model: type[T]) -> T | None:
     """Return the value in the text, or None if it does not match the model."""
     with suppress(ParseError):
         return as_json(model)(text)

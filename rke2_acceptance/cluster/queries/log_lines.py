@@ -108,7 +108,7 @@ def _parse_zap_line(text: str) -> LogLine | None:
     """Parse a JSON line of the zap logger, or return None if the text is not one."""
     try:
         entry = json.loads(text)
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return None
     if not isinstance(entry, dict) or not isinstance(level := entry.get("level"), str):
         return None

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from contextlib import suppress
 from datetime import UTC, datetime
-from typing import TYPE_CHECKING, Final, NoReturn, Protocol, TypeAlias, TypeVar, cast
+from typing import TYPE_CHECKING, Final, NoReturn, Protocol, cast
 
 from rke2_acceptance.cluster.queries.requests import (
     Client,
@@ -24,8 +24,7 @@ if TYPE_CHECKING:
 
     from rke2_acceptance.cluster.queries.requests import Request, Result
 
-T = TypeVar("T")
-SpeculativeCheck: TypeAlias = "Callable[[Client], object]"
+type SpeculativeCheck = Callable[[Client], object]
 """A built-in, read-only check that uses this client and keeps nothing that it learns."""
 
 # A check whose requests differ on every run must not repeat forever. It sends the rest itself.
@@ -60,7 +59,7 @@ def end_speculation(*_arguments: object, **_options: object) -> NoReturn:
     raise SpeculationEndedError
 
 
-def sample_once(observe: Callable[[], T], until: Callable[[T], bool], **_options: object) -> T:
+def sample_once[T](observe: Callable[[], T], until: Callable[[T], bool], **_options: object) -> T:
     """Stand in for `wait` in a speculative run, which ends where a real run would pause."""
     sample = observe()
     return sample if until(sample) else end_speculation()

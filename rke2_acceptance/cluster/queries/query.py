@@ -21,11 +21,7 @@ from typing import (
     TYPE_CHECKING,
     Any,
     Concatenate,
-    Generic,
-    ParamSpec,
     Self,
-    TypeAlias,
-    TypeVar,
     cast,
     overload,
 )
@@ -40,10 +36,7 @@ if TYPE_CHECKING:
     from rke2_acceptance.cluster.inventory.cluster import Cluster
     from rke2_acceptance.cluster.queries.requests import Client, Request, Result
 
-P = ParamSpec("P")
-T = TypeVar("T")
-ObserverT = TypeVar("ObserverT", bound="Observer")
-Query: TypeAlias = Generator[Any, Any, T]
+type Query[T] = Generator[Any, Any, T]
 """The return type of a query: a generator that yields requests and returns a parsed `T`."""
 
 
@@ -121,11 +114,11 @@ class Observer:
         """Return a request that runs `command` on `host` with the default command timeout."""
         return HostCommand(host, command, self.cluster.limits.command, is_log=is_log)
 
-    def observer_for(self, observer_type: type[ObserverT]) -> ObserverT:
+    def observer_for[ObserverT: Observer](self, observer_type: type[ObserverT]) -> ObserverT:
         """Return an observer of another type that uses the same cluster and client."""
         return observer_type(self.cluster, self.client)
 
-    def or_placeholder(self, read: Callable[[], T], placeholder: T) -> T:
+    def or_placeholder[T](self, read: Callable[[], T], placeholder: T) -> T:
         """Return the result of `read()`, or `placeholder` during a dry run.
 
         Use this for a value that the next `yield` depends on, because a dry run has no results to
@@ -141,7 +134,7 @@ class Uncached:
     shape: Any
 
 
-def or_unknown(subquery: Query[T]) -> Query[T | Unknown]:
+def or_unknown[T](subquery: Query[T]) -> Query[T | Unknown]:
     """Run a subquery and return its result, or `Unknown` if it is inconclusive.
 
     This keeps one inconclusive part of a query from hiding the other parts.
@@ -208,7 +201,7 @@ def _merge_rounds(
         round_results = yield requests
 
 
-def run_query(client: Client, steps: Query[T], *, refresh: bool = False) -> T:
+def run_query[T](client: Client, steps: Query[T], *, refresh: bool = False) -> T:
     """Run a query by sending its requests round by round, and return its result.
 
     Args:
@@ -240,7 +233,7 @@ def run_query(client: Client, steps: Query[T], *, refresh: bool = False) -> T:
     return cast("T", NotQueried())
 
 
-def run_queries(
+def run_queries[T](
     client: Client, queries: Mapping[str, Query[T]], *, refresh: bool = False
 ) -> dict[str, T]:
     """Run the queries concurrently, and return their results by the same keys."""
@@ -256,7 +249,7 @@ def _send_round(client: Client, requests: Mapping[Request, bool]) -> Mapping[Req
     return (client.refresh if any(requests.values()) else client.send)(list(requests))
 
 
-class QueryMethod(Generic[ObserverT, P, T]):
+class QueryMethod[ObserverT: "Observer", **P, T]:
     """The descriptor that the `@query` decorator creates from a method of an observer."""
 
     def __init__(self, method: Callable[Concatenate[ObserverT, P], Query[T]]) -> None:
@@ -293,7 +286,7 @@ Calling the method sends the requests, or takes their results from the batch of 
 
 
 @dataclass(frozen=True, slots=True)
-class BoundQueryMethod(Generic[ObserverT, P, T]):
+class BoundQueryMethod[ObserverT: "Observer", **P, T]:
     """A query that is bound to an observer.
 
     Running it raises `InconclusiveError` if a required request fails or its result cannot be

@@ -9,7 +9,7 @@ from __future__ import annotations
 import re
 import shlex
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Final, Protocol, Self, TypeAlias
+from typing import TYPE_CHECKING, Final, Protocol, Self
 
 from rke2_acceptance.cluster.queries.findings import Diagnose, Finding
 from rke2_acceptance.cluster.queries.user_code import (
@@ -126,7 +126,7 @@ class TcpProbe(_Request):
     limit: float
 
 
-Headers: TypeAlias = tuple[tuple[str, str], ...]
+type Headers = tuple[tuple[str, str], ...]
 
 
 @dataclass(frozen=True, slots=True)
@@ -197,8 +197,8 @@ class KubeExec(_Request):
     limit: float
 
 
-KubeRequest: TypeAlias = KubeGet | KubeChange | KubeExec
-Request: TypeAlias = HostCommand | ApiGet | TcpProbe | KubeRequest
+KubeRequest = KubeGet | KubeChange | KubeExec
+Request = HostCommand | ApiGet | TcpProbe | KubeRequest
 
 
 WORKSTATION = "the controller"
@@ -373,9 +373,7 @@ def is_short_lived(request: Request) -> bool:
     return isinstance(request, KubeGet) and request.secret
 
 
-Result: TypeAlias = (
-    CommandResult | HttpResponse | ExecResult | TcpConnected | ConnectionRejected | NoResponse
-)
+Result = CommandResult | HttpResponse | ExecResult | TcpConnected | ConnectionRejected | NoResponse
 
 
 class StreamCommand(Protocol):

@@ -10,7 +10,7 @@ import json
 import re
 from dataclasses import dataclass
 from datetime import timedelta
-from typing import TYPE_CHECKING, Any, Final, TypeVar
+from typing import TYPE_CHECKING, Any, Final
 
 from rke2_acceptance.cluster.queries.commands import KUBECTL
 from rke2_acceptance.cluster.queries.finding_codes import FindingCode
@@ -67,7 +67,6 @@ _CHECKED_ANNOTATIONS: Final = frozenset(
     }
 )
 
-T = TypeVar("T")
 
 _MAX_EXCERPT_LENGTH = 300
 _MAX_SCANNED_LENGTH = 16 * _MAX_EXCERPT_LENGTH
@@ -101,7 +100,7 @@ def withhold_user_fields(body: bytes, *, with_messages: bool = False) -> bytes:
         withhold = _withhold_with_messages if with_messages else _withhold_in_object
         redacted = json.loads(body, object_hook=withhold)
         return json.dumps(redacted, indent=1 if b"\n" in body[:9] else None).encode()
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return body[: first_match.end()] + f" {WITHHELD_MARKER}, nor is the rest".encode()
 
 
@@ -167,7 +166,7 @@ def get_read_interval(result: Result) -> ReadInterval:
     return ReadInterval(result.at, result.at + timedelta(seconds=result.seconds))
 
 
-def value_or_unknown(read: Callable[[], T]) -> T | Unknown:
+def value_or_unknown[T](read: Callable[[], T]) -> T | Unknown:
     """Return the result of `read()`, or `Unknown` if it raises `InconclusiveError`.
 
     This keeps one inconclusive part of a query from hiding the other parts.
@@ -178,7 +177,7 @@ def value_or_unknown(read: Callable[[], T]) -> T | Unknown:
         return Unknown(str(error))
 
 
-def require_known(value: T | Unknown) -> T:
+def require_known[T](value: T | Unknown) -> T:
     """Return the value unless it is `Unknown`.
 
     Raises:
@@ -189,7 +188,7 @@ def require_known(value: T | Unknown) -> T:
     return value
 
 
-def require_unique(
+def require_unique[T](
     items: Sequence[T], description: str, key: Callable[[T], object]
 ) -> tuple[T, ...]:
     """Return the items as a tuple, and reject duplicates because they are ambiguous.
@@ -372,7 +371,7 @@ def require_success(result: Result) -> CommandResult:
     return output
 
 
-def parse_stdout(output: CommandResult, parse: Callable[[str], T], *, quote: bool = True) -> T:
+def parse_stdout[T](output: CommandResult, parse: Callable[[str], T], *, quote: bool = True) -> T:
     """Parse the stdout of a command with `parse` and return the parsed value.
 
     Args:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 from functools import wraps
-from typing import TYPE_CHECKING, Final, ParamSpec, TypeVar
+from typing import TYPE_CHECKING, Final
 
 from rke2_acceptance.cluster.queries.results import ParseError
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
@@ -12,8 +12,6 @@ from rke2_acceptance.common.findings.verdicts import InconclusiveError
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
 
-P = ParamSpec("P")
-T = TypeVar("T")
 
 SECRET_KEYWORDS: Final = (
     r"pass(?:word|wd|phrase|code)|auth[_-]?pass|pwd|secret|token|api[_-]?key|access[_-]?key"
@@ -131,7 +129,7 @@ def find_logins(value: str) -> Iterator[tuple[str, str]]:
             yield user, parameter.removeprefix("'")
 
 
-def without_traceback(parse: Callable[P, T]) -> Callable[P, T]:
+def without_traceback[**P, T](parse: Callable[P, T]) -> Callable[P, T]:
     """Decorate a parser so that no exception carries its frames, whose variables pytest can print.
 
     An unexpected exception also loses its message, which may quote the input.

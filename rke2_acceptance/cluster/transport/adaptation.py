@@ -11,7 +11,7 @@ from __future__ import annotations
 
 import re
 from dataclasses import replace
-from typing import TYPE_CHECKING, Final, TypeVar
+from typing import TYPE_CHECKING, Final
 
 from rke2_acceptance.cluster.inventory.access import Rke2Paths
 from rke2_acceptance.cluster.queries.requests import WORKSTATION, HostCommand
@@ -20,7 +20,6 @@ if TYPE_CHECKING:
     from rke2_acceptance.cluster.inventory.cluster import Cluster
     from rke2_acceptance.cluster.queries.requests import Request
 
-RequestT = TypeVar("RequestT", bound="Request")
 
 _DEFAULTS: Final = Rke2Paths()
 DATA_DIR: Final = _DEFAULTS.data_dir
@@ -45,7 +44,7 @@ _KILLALL_COMMAND: Final = re.compile(
 )
 
 
-def adapt_request(cluster: Cluster, request: RequestT) -> RequestT:
+def adapt_request[RequestT: "Request"](cluster: Cluster, request: RequestT) -> RequestT:
     """Return the request as its host receives it. Only a `HostCommand` ever changes."""
     if not isinstance(request, HostCommand) or request.is_literal:
         return request

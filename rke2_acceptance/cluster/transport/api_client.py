@@ -118,7 +118,7 @@ def _get_dry_run_option(request: KubeChange) -> object:
     # If a DELETE has a body, the API reads its options from there and ignores the query.
     try:
         options = json.loads(request.body)
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return None
     return options.get("dryRun") if isinstance(options, dict) else None
 
@@ -171,7 +171,7 @@ class BastionApiClient(ApiClient):
             validate_api_response(text, response_types_map["200"])
             try:
                 return deserialize(response_data, response_types_map)
-            except (TypeError, ValueError):
+            except TypeError, ValueError:
                 # The error's own text quotes values from the object, which may be secret.
                 raise ParseError("the kubernetes client does not accept its fields") from None
 

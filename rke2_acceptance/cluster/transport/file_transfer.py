@@ -70,7 +70,7 @@ class FileCopier:
         transfer = FileTransfer(self, copy)
         try:
             transfer.attempt()
-        except (ConnectionLostError, ConnectFailedError, ResponseTimeoutError):
+        except ConnectionLostError, ConnectFailedError, ResponseTimeoutError:
             if transfer.deadline.expired:
                 raise
             self.bastion.allow_reconnect({copy.source, copy.target})

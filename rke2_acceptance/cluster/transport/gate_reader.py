@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from datetime import UTC, datetime, timedelta
-from typing import TYPE_CHECKING, Final, TypeAlias
+from typing import TYPE_CHECKING, Final
 
 from rke2_acceptance.cluster.queries.kube.model import Object, parse_object, parse_unique_list
 from rke2_acceptance.cluster.queries.kube.namespaces import NamespaceObject
@@ -17,7 +17,7 @@ if TYPE_CHECKING:
     from rke2_acceptance.cluster.queries.requests import HostCommand, Request, Result
     from rke2_acceptance.cluster.transport.remote_client import RemoteClient
 
-GetGateReader: TypeAlias = "Callable[[], GateReader | None]"
+type GetGateReader = Callable[[], GateReader | None]
 """Returns the reader of the running gate, or None in a custom check."""
 
 _MODELS: Final[tuple[type[Object], ...]] = (

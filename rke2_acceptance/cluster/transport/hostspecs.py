@@ -160,7 +160,7 @@ class HostResolver:
         runner = ansible_runner.AnsibleRunner.get_runner(path)
         try:
             empty = ansible_runner.is_empty_inventory(runner.inventory)
-        except (AssertionError, ValueError):
+        except AssertionError, ValueError:
             empty = True
         if empty and path:
             raise UnknownHostError(

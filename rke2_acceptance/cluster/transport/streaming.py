@@ -10,7 +10,7 @@ from __future__ import annotations
 import contextlib
 import queue
 import threading
-from typing import TYPE_CHECKING, Final, TypeVar
+from typing import TYPE_CHECKING, Final
 
 from rke2_acceptance.cluster.queries.deadline import WAIT_SLICE_SECONDS, Stopwatch
 from rke2_acceptance.cluster.queries.requests import NoResponse
@@ -23,7 +23,6 @@ if TYPE_CHECKING:
     from rke2_acceptance.cluster.transport.ssh.bastion import BastionTransport
 
 
-T = TypeVar("T")
 _MAX_LINE_BYTES: Final = 64 * 1024
 
 
@@ -99,7 +98,7 @@ def stream_command(
     return event
 
 
-def wait_for_queue_item(
+def wait_for_queue_item[T](
     results: queue.SimpleQueue[T], on_idle: Callable[[], None] = do_nothing
 ) -> T:
     """Return the next item of the queue, waiting in short slices so that Ctrl-C works."""

@@ -1,13 +1,9 @@
 """Lets PyYAML write the package's subclasses of `str`, which it refuses by default."""
 
-from typing import TypeVar
-
 from yaml.representer import Representer, SafeRepresenter
 
-T = TypeVar("T", bound=str)
 
-
-def dumped_as_text(cls: type[T]) -> type[T]:
+def dumped_as_text[T: str](cls: type[T]) -> type[T]:
     """Make PyYAML's dumpers write the class and its subclasses as plain strings."""
     for representer in (SafeRepresenter, Representer):
         representer.add_multi_representer(

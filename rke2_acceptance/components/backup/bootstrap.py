@@ -112,7 +112,7 @@ def decrypt_bootstrap(value: bytes, password: str) -> bytes:
     try:
         sealed = base64.b64decode(encoded.strip(b"\r\n"), validate=True)
         return AESGCM(key).decrypt(sealed[:_NONCE_BYTES], sealed[_NONCE_BYTES:], None)
-    except (InvalidTag, ValueError):
+    except InvalidTag, ValueError:
         observed = (
             "the bootstrap data is corrupt: it was saved with this token, but does not decrypt"
         )
@@ -131,7 +131,7 @@ def _parse_files(plaintext: bytes) -> Bootstrap:
                 digest = hashlib.sha256(stored.content).hexdigest()
                 bootstrap.contents[_PATHS[name]] = stored.content
                 bootstrap.files[_PATHS[name]] = BootstrapFile(digest, stored.timestamp)
-    except (msgspec.DecodeError, ValueError, RecursionError):
+    except msgspec.DecodeError, ValueError, RecursionError:
         raise UnverifiableError("the bootstrap data decrypts, but has an unknown format") from None
     return bootstrap
 
@@ -182,7 +182,7 @@ def _derive_public_key(bootstrap: Bootstrap, path: str) -> bytes:
         )
     except UnsupportedAlgorithm:
         raise UnverifiableError(f"{path} is a key of an unknown type") from None
-    except (ValueError, TypeError):
+    except ValueError, TypeError:
         raise SnapshotError(f"{path} in the bootstrap data is not a private key") from None
     return key.public_key().public_bytes(
         serialization.Encoding.DER, serialization.PublicFormat.SubjectPublicKeyInfo

@@ -11,7 +11,7 @@ from collections import Counter
 from contextlib import suppress
 from dataclasses import dataclass, field
 from datetime import UTC, datetime
-from typing import TYPE_CHECKING, Final, TypeVar
+from typing import TYPE_CHECKING, Final
 
 from rke2_acceptance.cluster.queries.kube.custom_resources import UpgradePlan
 from rke2_acceptance.cluster.queries.kube.model import Object, decode
@@ -25,7 +25,6 @@ if TYPE_CHECKING:
 
     from rke2_acceptance.components.backup.keyspace import Keyspace
 
-T = TypeVar("T")
 
 REGISTRY: Final = "/registry/"
 _PROTOBUF_MAGIC: Final = b"k8s\0"
@@ -79,12 +78,12 @@ class Contents:
 def describe_contents(keyspace: Keyspace) -> Contents:
     """Return the description of a snapshot's cluster."""
 
-    def read(key: str, parse: Callable[[bytes], T]) -> T | None:
+    def read[T](key: str, parse: Callable[[bytes], T]) -> T | None:
         with suppress(KeyError, ValueError, OverflowError, OSError, ParseError):
             return parse(keyspace.read(key))
         return None
 
-    def read_all(directory: str, parse: Callable[[bytes], T]) -> dict[str, T | None]:
+    def read_all[T](directory: str, parse: Callable[[bytes], T]) -> dict[str, T | None]:
         prefix = f"{REGISTRY}{directory}/"
         return {key.removeprefix(prefix): read(key, parse) for key in keyspace.list_keys(prefix)}
 
@@ -132,7 +131,7 @@ def is_object(value: bytes) -> bool:
         if message := get_protobuf(value):
             return bool(get_bytes(message, *_NAME))
         return bool(decode(value.decode(), Object).name)
-    except (ValueError, ParseError):
+    except ValueError, ParseError:
         return False
 
 

@@ -95,7 +95,7 @@ class _Keyring:
     def __init__(self, configuration: bytes) -> None:
         try:
             rules = msgspec.json.decode(configuration, type=_Configuration).resources
-        except (msgspec.DecodeError, ValueError, RecursionError):
+        except msgspec.DecodeError, ValueError, RecursionError:
             raise UnverifiableError(f"{ENCRYPTION_CONFIG_PATH} has an unknown format") from None
         self._keys: list[tuple[bytes, str, bytes]] = []
         kinds_for_secrets = set()

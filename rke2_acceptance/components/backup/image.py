@@ -13,15 +13,15 @@ import zlib
 from collections.abc import Callable
 from contextlib import ExitStack, closing, suppress
 from dataclasses import dataclass, replace
-from typing import IO, BinaryIO, Final, TypeAlias
+from typing import IO, BinaryIO, Final
 
 from rke2_acceptance.components.backup.bbolt import HEADER_BYTES, Meta, RandomAccess, find_meta
 from rke2_acceptance.components.backup.errors import SnapshotError, UnverifiableError
 from rke2_acceptance.components.backup.storage import EncryptedSpool, RegularFile
 
-Progress: TypeAlias = Callable[[str, int, int], object]
+type Progress = Callable[[str, int, int], object]
 """Is called with an activity, how much of it is done, and its total, which is 0 if unknown."""
-Download: TypeAlias = Callable[[Callable[[bytes], None]], object]
+type Download = Callable[[Callable[[bytes], None]], object]
 """Passes all bytes of a snapshot, in pieces, to the function that it is called with."""
 
 MAX_BYTES: Final = 32 * 2**30
@@ -222,7 +222,7 @@ def _unpack(file: RandomAccess, spool: EncryptedSpool, progress: Progress) -> Im
             member = _require_one_member(archive, file.size)
             with archive.open(member) as stream:
                 receiver.add_all(stream)
-    except (zipfile.BadZipFile, zlib.error, struct.error, EOFError, RuntimeError, ValueError):
+    except zipfile.BadZipFile, zlib.error, struct.error, EOFError, RuntimeError, ValueError:
         raise SnapshotError("the ZIP archive is truncated or damaged", fix=_COPY_AGAIN) from None
     image = receiver.finish(spool)
     # Python accepts a member that is shorter than the archive says, but Go does not.

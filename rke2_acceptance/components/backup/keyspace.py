@@ -76,7 +76,7 @@ class Keyspace(Mapping[str, int]):
                         self._apply_change(entry)
                     else:
                         self._read_setting(bucket, entry)
-                except (ValueError, RecursionError):
+                except ValueError, RecursionError:
                     problem = f"the record at byte {entry.offset} is invalid"
                     raise CorruptDatabaseError(problem) from None
                 if count % _RECORDS_PER_REPORT == 0:

@@ -116,7 +116,7 @@ def _parse_member(value: bytes) -> RecordedMember:
     """Parse an entry of the bucket `members`, or raise `SnapshotError`."""
     try:
         return as_json(RecordedMember)(value.decode())
-    except (ValueError, ParseError):
+    except ValueError, ParseError:
         raise SnapshotError("the database has an invalid record of a member") from None
 
 

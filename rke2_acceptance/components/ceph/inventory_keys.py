@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import shlex
 from ipaddress import IPv4Address
-from typing import TYPE_CHECKING, TypeVar
+from typing import TYPE_CHECKING
 
 from rke2_acceptance.cluster.queries.findings import Finding, Fix
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
@@ -15,10 +15,8 @@ if TYPE_CHECKING:
 
     from rke2_acceptance.cluster.inventory.cluster import Ceph, Cluster, Gateway, Node
 
-T = TypeVar("T")
 
-
-def require_inventory_key(value: T | None, key: str, cluster: Cluster) -> T:
+def require_inventory_key[T](value: T | None, key: str, cluster: Cluster) -> T:
     """Return the value of an inventory key, or raise `InconclusiveError` if it is not set."""
     if value is None:
         hint = f"add it to {cluster.source} (docs/inventory.md)"

@@ -11,7 +11,7 @@ import re
 import shlex
 from contextlib import suppress
 from dataclasses import dataclass, replace
-from typing import TYPE_CHECKING, Final, Generic, TypeVar
+from typing import TYPE_CHECKING, Final
 
 from rke2_acceptance.cluster.queries.findings import NO_HINT, Finding, Findings, Fix, Level
 from rke2_acceptance.cluster.queries.host.files import quote_path
@@ -41,13 +41,12 @@ if TYPE_CHECKING:
 
     from rke2_acceptance.cluster.inventory.cluster import Cluster
 
-T = TypeVar("T")
 
 _PATH_NOT_IN_COMMIT: Final = re.compile(r"does not exist in|exists on disk, but not in")
 
 
 @dataclass(frozen=True, slots=True)
-class CheckoutSettings(Generic[T]):
+class CheckoutSettings[T]:
     """What was read from one checkout.
 
     Attributes:
@@ -62,7 +61,7 @@ class CheckoutSettings(Generic[T]):
 
 
 @dataclass(frozen=True, slots=True)
-class NewestCheckout(Generic[T]):
+class NewestCheckout[T]:
     """The checkout whose settings count, and the other one if it could be read.
 
     Attributes:
@@ -83,7 +82,7 @@ def list_checkout_locations(cluster: Cluster) -> list[CheckoutLocation]:
     return locations
 
 
-def query_newest_checkout(
+def query_newest_checkout[T](
     observer: Observer, read: Callable[[CheckoutLocation], Query[T | None]], default_host: str
 ) -> Query[NewestCheckout[T]]:
     """Read the settings from both checkouts, and choose the checkout whose main is ahead.
@@ -137,7 +136,7 @@ def read_committed_file(
     return output.text
 
 
-def _read_checkout(
+def _read_checkout[T](
     observer: Observer,
     location: CheckoutLocation,
     read: Callable[[CheckoutLocation], Query[T | None]],
@@ -162,7 +161,7 @@ def _read_checkout(
     return CheckoutSettings(location, settings, has_main)
 
 
-def _choose_checkout(
+def _choose_checkout[T](
     observer: Observer, default: CheckoutSettings[T], other: CheckoutSettings[T]
 ) -> Query[NewestCheckout[T]]:
     """Return the checkout whose main contains the other's, with a finding if the two differ."""

@@ -5,7 +5,7 @@ A problem is either a finding, or an `Unknown` for something that could not be d
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, TypeAlias
+from typing import TYPE_CHECKING
 
 from rke2_acceptance.cluster.queries.findings import (
     NO_HINT,
@@ -29,7 +29,7 @@ if TYPE_CHECKING:
     from rke2_acceptance.cluster.inventory.cluster import Cluster
     from rke2_acceptance.cluster.queries.requests import CommandResult
 
-Problems: TypeAlias = "Iterable[str | Unknown]"
+type Problems = Iterable[str | Unknown]
 
 APPLY_GATEWAY_ROLE = Fix(
     "Correct the role nat_gateway or its `natgw_ceph_*` variables in a reviewed pull request, and "

@@ -134,7 +134,7 @@ class EtcdClusterStatus:
     def list_members(self, cluster: Cluster) -> list[MemberState]:
         """Return the state of each member that has responded."""
         names = (self.find_server_name(status.endpoint, cluster) for status in self.statuses)
-        return list(map(self.build_member_state, self.statuses, names))
+        return list(map(self.build_member_state, self.statuses, names, strict=True))
 
     def build_member_state(self, status: MemberStatus, node: str) -> MemberState:
         """Return the state of the member that has reported one of these statuses."""

@@ -220,5 +220,5 @@ def _parse_iso_timestamp(text: str) -> float | None:
     """Convert an ISO 8601 timestamp to Unix time, or return None if it is invalid."""
     try:
         return datetime.fromisoformat(text).timestamp()
-    except (ValueError, OverflowError):
+    except ValueError, OverflowError:
         return None

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 from ipaddress import ip_address, ip_network
-from typing import TYPE_CHECKING, TypeVar
+from typing import TYPE_CHECKING
 
 from rke2_acceptance.cluster.queries.commands import RKE2_CONFIG
 from rke2_acceptance.cluster.queries.findings import (
@@ -57,7 +57,6 @@ if TYPE_CHECKING:
 
     from rke2_acceptance.cluster.inventory.cluster import Cluster, Node
 
-T = TypeVar("T")
 _EXPECTED_CONFIG_DIRECTORY = FileStat(0o750, "root", "root", "directory")
 _CORRECT_THE_ROLE = Fix(
     "Compare the rke2-server role's variables with the cluster facts, and correct them. Do not "
@@ -166,7 +165,7 @@ class Rke2(Observer):
         without_config = frozenset(name for name in names if results[name][1] is False)
         return AppliedServers(frozenset(names), tuple(unknown), frozenset(running), without_config)
 
-    def query_applied_servers(
+    def query_applied_servers[T](
         self, query_node: Callable[[str], Query[T]]
     ) -> Query[tuple[tuple[T, ...], AppliedServers]]:
         """Run a query on each server where RKE2 is applied; return the results and the servers."""

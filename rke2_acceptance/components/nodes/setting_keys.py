@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from enum import Enum, auto
 from functools import cache
-from typing import TYPE_CHECKING, Final, TypeAlias
+from typing import TYPE_CHECKING, Final
 
 from rke2_acceptance.cluster.inventory.cluster import Node, Role
 from rke2_acceptance.cluster.queries.kube.nodes import SETTINGS_BY_SHORT_FLAG
@@ -14,7 +14,7 @@ from rke2_acceptance.cluster.queries.secrets import is_secret_name
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
-ConfigValues: TypeAlias = "Mapping[str, tuple[str, ...]]"
+type ConfigValues = Mapping[str, tuple[str, ...]]
 """The values of each setting, as RKE2 passes them to its flags."""
 
 

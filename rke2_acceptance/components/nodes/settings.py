@@ -2,15 +2,11 @@
 
 from __future__ import annotations
 
-from typing import TypeVar
-
 from rke2_acceptance.cluster.queries.findings import Finding, Fix
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
 
-T = TypeVar("T")
 
-
-def require_setting(value: T | None, key: str) -> T:
+def require_setting[T](value: T | None, key: str) -> T:
     """Return the value of an inventory key, or raise `InconclusiveError` if it is not set."""
     if value is None:
         raise InconclusiveError(

@@ -9,7 +9,7 @@ import re
 from dataclasses import dataclass, replace
 from functools import partial
 from pathlib import PurePosixPath
-from typing import TYPE_CHECKING, Any, Final, TypeVar
+from typing import TYPE_CHECKING, Any, Final
 
 from rke2_acceptance.cluster.queries.findings import (
     Diagnose,
@@ -149,9 +149,6 @@ class Checkout:
     changes: tuple[str, ...] | Unknown
     applied_changes: tuple[str, ...] | Unknown = ()
     tracked_changes: tuple[str, ...] | Unknown = ()
-
-
-CheckoutT = TypeVar("CheckoutT", bound=Checkout | NoCheckout | Unknown)
 
 
 def get_bastion_checkout_location(cluster: Cluster) -> CheckoutLocation:
@@ -397,7 +394,9 @@ def list_untracked_file_warnings(checkout: Checkout | NoCheckout | Unknown) -> F
     return _warn_about_untracked_files(checkout.location, lines, hint)
 
 
-def allow_untracked_files(checkout: CheckoutT) -> tuple[CheckoutT | Checkout, Findings]:
+def allow_untracked_files[CheckoutT: Checkout | NoCheckout | Unknown](
+    checkout: CheckoutT,
+) -> tuple[CheckoutT | Checkout, Findings]:
     """Return the checkout without any of its untracked files, and a warning about them.
 
     The gates use this once the Definition of Done was met, because everything is applied by then.

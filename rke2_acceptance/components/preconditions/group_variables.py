@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from dataclasses import dataclass
 from itertools import combinations
-from typing import TYPE_CHECKING, TypeAlias
+from typing import TYPE_CHECKING
 
 import yaml
 
@@ -32,7 +32,7 @@ if TYPE_CHECKING:
 
     from rke2_acceptance.cluster.inventory.cluster import Cluster
 
-VariableValue: TypeAlias = "str | tuple[str, ...]"
+type VariableValue = str | tuple[str, ...]
 """The literal value of a variable: a string or a list of strings."""
 _ADDRESS_PATTERN = re.compile(
     r"(?:https?://)?\d{1,3}(?:\.\d{1,3}){3}(?::\d{1,5})?(?:/\d{0,2})?", re.ASCII

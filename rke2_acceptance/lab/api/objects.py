@@ -3,17 +3,17 @@
 from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass
 from datetime import datetime
-from typing import Any, TypeAlias
+from typing import Any
 
 from rke2_acceptance.cluster.inventory.parts import Cni, Part
 from rke2_acceptance.lab.model.layout import Layout
 from rke2_acceptance.lab.model.phase import Phase
 from rke2_acceptance.lab.model.seed import Seed
 
-KubeObject: TypeAlias = dict[str, Any]
+type KubeObject = dict[str, Any]
 # A watcher gets the old and the new object. The old one is None on creation, the new one on
 # deletion.
-Watcher: TypeAlias = "Callable[[KubeObject | None, KubeObject | None], None]"
+type Watcher = Callable[[KubeObject | None, KubeObject | None], None]
 
 CNI_NOT_INITIALIZED_MESSAGE = (
     "container runtime network not ready: NetworkReady=false reason:NetworkPluginNotReady "
@@ -67,7 +67,7 @@ class ResourceType:
         """Return the API group, which is empty for the core group."""
         return self.group_version.rpartition("/")[0]
 
-    def is_served(self, layout: Layout, phase: Phase, store: "ObjectStore") -> bool:
+    def is_served(self, layout: Layout, phase: Phase, store: ObjectStore) -> bool:
         """Return whether the API has this type. A CRD exists only together with its owner."""
         if self.kind in store.declared_kinds:
             return True
@@ -271,7 +271,7 @@ class ObjectStore:
         """Return every stored object itself. The caller must not modify them."""
         return [item for items in self._objects.values() for item in items.values()]
 
-    def copy_for_dry_run(self) -> "ObjectStore":
+    def copy_for_dry_run(self) -> ObjectStore:
         """Return a copy without watchers, on which a dry run can be carried out."""
         copy = ObjectStore()
         copy.version, copy.read_hooks = self.version, self.read_hooks

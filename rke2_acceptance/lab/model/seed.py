@@ -72,5 +72,5 @@ class Seed:
         try:
             stored = json.loads(path.read_text(encoding="utf-8"))
             return cls(bytes.fromhex(stored["seed"]), datetime.fromisoformat(stored["born"]))
-        except (KeyError, TypeError, ValueError):
+        except KeyError, TypeError, ValueError:
             raise ValueError(f"{path} is not a seed of the lab; move it aside") from None

@@ -4,9 +4,7 @@ import asyncio
 import math
 from collections.abc import Callable, Coroutine
 from dataclasses import dataclass
-from typing import Any, TypeVar
-
-_Result = TypeVar("_Result")
+from typing import Any
 
 
 @dataclass(slots=True)
@@ -154,7 +152,7 @@ class Timeline:
                 handle.cancel()
                 fire()
 
-    def start_task(self, coroutine: Coroutine[Any, Any, _Result]) -> asyncio.Task[_Result]:
+    def start_task[T](self, coroutine: Coroutine[Any, Any, T]) -> asyncio.Task[T]:
         """Start a background task that keeps running when its client disconnects."""
         task = asyncio.get_running_loop().create_task(coroutine)
         self._tasks.add(task)

@@ -238,4 +238,4 @@ def format_compact_json(document: object) -> str:
 def format_table(rows: Sequence[Sequence[str]], gap: str = " ") -> list[str]:
     """Return the lines of a table in which each column is as wide as its widest cell."""
     widths = [max(map(len, column)) for column in zip(*rows, strict=True)]
-    return [gap.join(map(str.ljust, row, widths)).rstrip(" ") for row in rows]
+    return [gap.join(map(str.ljust, row, widths, strict=True)).rstrip(" ") for row in rows]

@@ -119,7 +119,7 @@ async def gzip(call: Invocation) -> None:
         try:
             with zipfile.ZipFile(io.BytesIO(data)) as archive:
                 call.write(archive.read(archive.infolist()[0]))
-        except (zipfile.BadZipFile, zlib.error, IndexError):
+        except zipfile.BadZipFile, zlib.error, IndexError:
             raise UsageError(f"gzip: {path}: invalid compressed data--crc error", 1) from None
 
 

@@ -83,7 +83,7 @@ def _print_member(call: Invocation, path: str, name: str) -> None:
         with tarfile.open(fileobj=io.BytesIO(call.read_file(path)), mode="r:gz") as archive:
             member = archive.extractfile(name)
             call.write(member.read() if member else b"")
-    except (FileError, KeyError, tarfile.TarError):
+    except FileError, KeyError, tarfile.TarError:
         call.fail(f"tar: {name}: Not found in archive", 2)
 
 

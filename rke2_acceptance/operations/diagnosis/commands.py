@@ -6,7 +6,7 @@ from typing import Final
 
 from rke2_acceptance.cluster.inventory.access import Rke2Paths
 from rke2_acceptance.cluster.inventory.cluster import Cluster
-from rke2_acceptance.cluster.queries.findings import Finding, Fix, H, reword
+from rke2_acceptance.cluster.queries.findings import Finding, Fix, reword
 from rke2_acceptance.cluster.queries.kube.objects import UNAVAILABLE_CAUSE
 from rke2_acceptance.cluster.transport.adaptation import remove_sudo
 from rke2_acceptance.common.findings.repairs import Effect
@@ -37,10 +37,10 @@ def adapt_commands(finding: Finding, cluster: Cluster) -> Finding:
             variable = f"KUBECONFIG={paths.kubeconfig}"
             prefix = f"on {server.name}: sudo env {variable} {paths.data_dir}/bin/"
 
-    def adapt(steps: Sequence[H]) -> tuple[H, ...]:
+    def adapt[H: str](steps: Sequence[H]) -> tuple[H, ...]:
         texts = [prefix + step if step.startswith("kubectl ") else step for step in steps]
         texts = [remove_sudo(text) if text.startswith(as_root) else text for text in texts]
-        return tuple(map(reword, steps, texts))
+        return tuple(map(reword, steps, texts, strict=True))
 
     return finding.copy_with(diagnose=adapt(finding.diagnose), fix=adapt(finding.fix))
 
@@ -52,7 +52,7 @@ def _adapt_to_kubeconfig(finding: Finding, kubectl: str) -> Finding:
     is the repair, or if there is no other way to look.
     """
 
-    def adapt(steps: Iterable[H]) -> tuple[H, ...]:
+    def adapt[H: str](steps: Iterable[H]) -> tuple[H, ...]:
         return tuple(
             step if step.startswith("on ") else reword(step, _KUBECTL.sub(lambda _: kubectl, step))
             for step in steps

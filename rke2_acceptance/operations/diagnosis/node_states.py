@@ -5,7 +5,7 @@ from __future__ import annotations
 from contextlib import suppress
 from dataclasses import dataclass
 from functools import partial
-from typing import TYPE_CHECKING, TypeVar
+from typing import TYPE_CHECKING
 
 from rke2_acceptance.cluster.inventory.cluster import Role
 from rke2_acceptance.cluster.queries.host.units import Units
@@ -25,11 +25,10 @@ if TYPE_CHECKING:
     from rke2_acceptance.cluster.queries.host.units import Unit
     from rke2_acceptance.cluster.queries.query import Query
 
-K = TypeVar("K", bound="Hashable")
-T = TypeVar("T")
 
-
-def ask_each(ctx: Context, questions: Mapping[K, Callable[[], Query[T]]]) -> dict[K, T | None]:
+def ask_each[K: "Hashable", T](
+    ctx: Context, questions: Mapping[K, Callable[[], Query[T]]]
+) -> dict[K, T | None]:
     """Run the queries in shared rounds. One that cannot tell gives None, and hides no other."""
 
     def ask(keys: Sequence[K]) -> Query[dict[K, T | None]]:
@@ -55,7 +54,9 @@ class NodeStates:
 
     ctx: Context
 
-    def ask(self, query: Callable[[Node], Query[T]], nodes: Iterable[Node]) -> dict[Node, T | None]:
+    def ask[T](
+        self, query: Callable[[Node], Query[T]], nodes: Iterable[Node]
+    ) -> dict[Node, T | None]:
         """Return the result of a query for each of the nodes that may be contacted."""
         questions = {node: partial(query, node) for node in nodes if not node.unreachable_reason}
         return ask_each(self.ctx, questions)

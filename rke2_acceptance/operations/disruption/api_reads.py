@@ -26,9 +26,8 @@ if TYPE_CHECKING:
 
 def read_api(ctx: Context, disruption: Disruption, request: KubeGet) -> Query[Result]:
     """Return the API's response. Without a kubeconfig, a server asks with its own certificate."""
-    result: Result
     if disruption.has_kubeconfig:
-        result = yield request
+        result: Result = yield request
         return result
     return (yield from read_api_on_server(ctx.cluster, ctx.cluster.api_servers[0], request))
 

@@ -96,8 +96,6 @@ class Disruption:
         """Return whether the hosts go down, and not only RKE2."""
         return self.kind in {DisruptionKind.REBOOT, DisruptionKind.REBOOT_IN_UNDO}
 
-    def check_each_node(
-        self, check: Callable[[Node], Generator[Any, Any, None]]
-    ) -> Query[Findings]:
+    def check_each_node(self, check: Callable[[Node], Generator[Any, Any]]) -> Query[Findings]:
         """Run a check on the nodes, and report each problem once with all its nodes."""
         return check_nodes(self.nodes, check, self.is_unknown_accepted)

@@ -52,9 +52,7 @@ def check_datastore(ctx: Context, disruption: Disruption) -> Query[Findings]:
     return disruption.check_each_node(partial(_check_node_datastore, ctx, disruption))
 
 
-def _check_node_datastore(
-    ctx: Context, disruption: Disruption, node: Node
-) -> Generator[Any, Any, None]:
+def _check_node_datastore(ctx: Context, disruption: Disruption, node: Node) -> Generator[Any, Any]:
     """Yield a finding if the server's next start would reset etcd or change its datastore."""
     try:
         startup: StartupSettings = yield from ctx.query(Startup).settings.subquery(node)
@@ -103,7 +101,7 @@ def _check_node(
     registered: dict[str, RegisteredNode] | Unknown,
     servers: ServerSettings,
     node: Node,
-) -> Generator[Any, Any, None]:
+) -> Generator[Any, Any]:
     """Yield the requests and the findings for one node."""
     try:
         startup: StartupSettings = yield from ctx.query(Startup).settings.subquery(node)
@@ -137,7 +135,7 @@ def _check_node(
 
 def _check_server_reachable(
     ctx: Context, node: Node, startup: StartupSettings
-) -> Generator[Any, Any, None]:
+) -> Generator[Any, Any]:
     """Yield a warning if the node cannot reach the supervisor that its `server` names."""
     host, port = split_url(get_value(startup.values, "server"))
     if not host or port == ctx.cluster.network.api_port:

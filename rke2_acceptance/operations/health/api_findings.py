@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from dataclasses import replace
 from functools import wraps
-from typing import TYPE_CHECKING, Any, TypeAlias, cast
+from typing import TYPE_CHECKING, Any, cast
 
 from rke2_acceptance.cluster.inventory.access import not_checked_because
 from rke2_acceptance.cluster.inventory.limits import format_timeout
@@ -28,7 +28,7 @@ if TYPE_CHECKING:
     from rke2_acceptance.cluster.queries.requests import KubeGet, Result
     from rke2_acceptance.operations.health.context import HealthContext
 
-Check: TypeAlias = "Callable[[HealthContext], Iterator[Finding]]"
+type Check = Callable[[HealthContext], Iterator[Finding]]
 
 
 def needs_api(check: Check) -> Check:

@@ -100,10 +100,10 @@ def query_nodes(
     cluster: Cluster, focus: Collection[str], exclude: Collection[str]
 ) -> Query[dict[str, RegisteredNode | None]]:
     """Return the Node objects that may take part, with None for a node that is not registered."""
-    nodes: dict[str, RegisteredNode | None]
     if focus:
         names = list_candidates(cluster, focus, exclude)
-        nodes = yield {name: objects.query_object(cluster, RegisteredNode, name) for name in names}
+        queries = {name: objects.query_object(cluster, RegisteredNode, name) for name in names}
+        nodes: dict[str, RegisteredNode | None] = yield queries
         return nodes
     nodes = dict.fromkeys(node.name for node in cluster.nodes)
     nodes |= {node.name: node for node in (yield objects.query_list(cluster, RegisteredNode))}

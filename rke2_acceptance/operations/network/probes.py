@@ -5,12 +5,12 @@ from __future__ import annotations
 from dataclasses import dataclass
 from enum import StrEnum
 from itertools import pairwise, takewhile
-from typing import Final, TypeAlias
+from typing import Final
 
 PORT: Final = 8080
 """The TCP port on which each test pod listens. Nothing listens on the same UDP port."""
 
-Pair: TypeAlias = tuple[str, str]
+type Pair = tuple[str, str]
 """The names of two nodes: the one from which a probe starts, and the one to which it goes."""
 
 
@@ -139,4 +139,4 @@ class ProbeResult:
         return next(filter(None, reversed(self.errors)), "")
 
 
-Results: TypeAlias = dict[Probe, ProbeResult]
+type Results = dict[Probe, ProbeResult]

@@ -199,7 +199,7 @@ class Preflight:
         running = (server for server in self._servers if server.host.is_running)
         return next((server for server in running if server.node.runs_api_server), None)
 
-    def _check_machine(self, machine: Machine) -> Generator[Any, Any, None]:
+    def _check_machine(self, machine: Machine) -> Generator[Any, Any]:
         """Yield the requests and the findings for one machine."""
         first = self._first
         host = replace(
@@ -280,7 +280,7 @@ class Preflight:
         running = (server for server in self._servers if server.host.is_running)
         return next((server for server in running if server.host.runs_etcd), None)
 
-    def _check_etcd_accepts(self, machine: Machine) -> Generator[Any, Any, None]:
+    def _check_etcd_accepts(self, machine: Machine) -> Generator[Any, Any]:
         """Yield the requests and a finding if the running etcd would refuse a new member."""
         peer = self._find_etcd_server()
         is_member = machine.resumes(self._first) and not machine.has_tombstone
@@ -354,7 +354,7 @@ class Preflight:
             configured = [server for server in self._servers if server.has_settings]
             yield from comparisons.check_same_settings(machine, configured)
 
-    def _check_connections(self, machine: Machine) -> Generator[Any, Any, None]:
+    def _check_connections(self, machine: Machine) -> Generator[Any, Any]:
         """Yield the requests and the findings about what RKE2 contacts at its first start."""
         cluster = self._ctx.cluster
         if not machine.identity.get("curl"):

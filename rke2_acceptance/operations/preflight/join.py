@@ -273,7 +273,7 @@ def list_name_requests(cluster: Cluster, name: str) -> list[KubeGet]:
     return [KubeGet(RegisteredNode.path_of(name), timeout), KubeGet(secret, timeout, secret=True)]
 
 
-def check_name_is_free(cluster: Cluster, machine: Machine) -> Generator[Any, Any, None]:
+def check_name_is_free(cluster: Cluster, machine: Machine) -> Generator[Any, Any]:
     """Yield a finding if the cluster has given the machine's node name to another machine."""
     if not is_valid_node_name(label := get_node_name(machine)):
         return

@@ -313,7 +313,7 @@ def _read_version(ctx: Context, node: Node, binary: str) -> Query[Rke2Version | 
     result = yield build_root_request(ctx.cluster, node, f"{quote_patterns([binary])} --version")
     try:
         return _parse_version(parse_rke2_version(require_executed(result).text))
-    except (InconclusiveError, ValueError):
+    except InconclusiveError, ValueError:
         return None
 
 

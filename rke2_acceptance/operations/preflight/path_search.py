@@ -10,7 +10,7 @@ from __future__ import annotations
 from collections.abc import Generator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from enum import StrEnum
-from typing import Final, TypeAlias
+from typing import Final
 
 from rke2_acceptance.operations.preflight.path_plan import Path
 
@@ -113,7 +113,7 @@ class Sample:
         return is_short or self._in_flight >= smallest / 2
 
 
-Search: TypeAlias = Generator[tuple[Sequence[Path], int], Sample, dict[Path, Outcome]]
+type Search = Generator[tuple[Sequence[Path], int], Sample, dict[Path, Outcome]]
 """A generator that yields the paths and the burst size of each trial, and receives its sample."""
 
 

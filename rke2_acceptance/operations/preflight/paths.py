@@ -6,7 +6,7 @@ import time
 from dataclasses import dataclass, replace
 from functools import partial
 from statistics import mean
-from typing import TYPE_CHECKING, Final, TypeVar
+from typing import TYPE_CHECKING, Final
 
 from rke2_acceptance.cluster.inventory.parts import Cni
 from rke2_acceptance.cluster.queries.context import node_cause
@@ -50,7 +50,6 @@ if TYPE_CHECKING:
     from rke2_acceptance.operations.preflight.path_search import Burst
     from rke2_acceptance.operations.preflight.pod_network import PodNetwork
 
-T = TypeVar("T")
 
 _MIN_IDLE_SECONDS: Final = 0.3
 _CLOCK_TICK: Final = 0.01
@@ -329,14 +328,14 @@ class _PathTest:
         command = path_probes.IPV6_COUNTERS_COMMAND if is_ipv6 else path_probes.COUNTERS_COMMAND
         return self._query(name, command, path_probes.parse_reading)
 
-    def _query(
+    def _query[T](
         self, name: str, command: str, parse: Callable[[str], T], extra_seconds: int = 0
     ) -> Query[T]:
         """Run a command, which may take longer than others, and parse its output."""
         result = yield HostCommand(name, command, self._ctx.limits.command + extra_seconds)
         return parse_stdout(require_success(result), parse)
 
-    def _run_on_hosts(self, queries: Mapping[str, Query[T]]) -> dict[str, T]:
+    def _run_on_hosts[T](self, queries: Mapping[str, Query[T]]) -> dict[str, T]:
         """Run one query for each host without the cache, and return the results that arrived."""
         names = [name for name in queries if name not in self._failed_hosts]
         guarded = {name: or_unknown(queries[name]) for name in names}

@@ -248,7 +248,7 @@ def read_pod_network(
             for file in files
             for values in _list_values(file, chart)
         }
-    except (InconclusiveError, ParseError):
+    except InconclusiveError, ParseError:
         return default.as_guess(f"the values in the HelmChartConfig {chart} could not be read")
     if len(networks) > 1:
         return default.as_guess(f"the values for {chart} have several sources, which differ")

@@ -47,7 +47,7 @@ def build_archive_request(cluster: Cluster, node: Node) -> HostCommand:
 
 def check_registry(
     cluster: Cluster, machine: Machine, cluster_settings: ConfigValues
-) -> Generator[Any, Any, None]:
+) -> Generator[Any, Any]:
     """Yield a finding unless the machine has an image archive, or one of its endpoints answers."""
     try:
         registries = parse_yaml_file(machine.registries)

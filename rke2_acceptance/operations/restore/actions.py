@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, TypeAlias
+from typing import TYPE_CHECKING
 
 from rke2_acceptance.cluster.queries.findings import NO_HINT, Hint
 
@@ -78,7 +78,7 @@ class Done:
     """No action is left."""
 
 
-Decision: TypeAlias = Action | Wait | Stop | Done
+type Decision = Action | Wait | Stop | Done
 
 
 def build_action(

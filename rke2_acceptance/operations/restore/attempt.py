@@ -169,7 +169,7 @@ class Attempt(msgspec.Struct, kw_only=True):
         fields["may_lose_writes"] = bool(self.unaccepted_sightings)
         return msgspec.json.encode(fields, order="deterministic")
 
-    def adopt_shared(self, other: "Attempt") -> None:
+    def adopt_shared(self, other: Attempt) -> None:
         """Take the fields that the servers keep from another copy of this attempt."""
         for name in _SHARED_FIELDS:
             setattr(self, name, copy(getattr(other, name)))

@@ -7,7 +7,7 @@ import re
 from dataclasses import replace
 from datetime import UTC, datetime
 from functools import partial
-from typing import TYPE_CHECKING, Final, TypeVar
+from typing import TYPE_CHECKING, Final
 
 from rke2_acceptance.cluster.queries.finding_codes import FindingCode
 from rke2_acceptance.cluster.queries.findings import Finding, split_into_findings
@@ -64,7 +64,6 @@ if TYPE_CHECKING:
     from rke2_acceptance.cluster.inventory.cluster import Cluster, Node
     from rke2_acceptance.operations.restore.attempt import Attempt
 
-T = TypeVar("T")
 
 _WRONG_TOKEN: Final = re.compile(r"different token|failed to decrypt|token mismatch")
 _PROBE_SECONDS: Final = 3.0
@@ -114,7 +113,7 @@ class RestoreObserver(Observer):
         return observation
 
     @query
-    def read_api(self, server: Node, path: str, parse: Callable[[str], T]) -> Query[T | None]:
+    def read_api[T](self, server: Node, path: str, parse: Callable[[str], T]) -> Query[T | None]:
         """Return a parsed response of the server's own API, or None for status 404.
 
         This depends neither on the API endpoint nor on the admin host. The body is not recorded.

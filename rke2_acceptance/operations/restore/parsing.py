@@ -158,7 +158,7 @@ def _parse_shared(text: str) -> Attempt | None:
         return None
     try:
         shared = msgspec.json.decode(text, type=Attempt)
-    except (ValueError, msgspec.DecodeError, RecursionError):
+    except ValueError, msgspec.DecodeError, RecursionError:
         return Attempt()
     names = (*shared.plans, *shared.removed_nodes, *shared.sightings)
     texts = (

@@ -116,5 +116,5 @@ def _has_version(tarball: Path, version: str) -> bool:
         with tarfile.open(tarball, "r:gz") as archive:
             binary = archive.extractfile("bin/rke2")
             return binary is not None and version.encode() in binary.read(_MAX_BINARY_BYTES)
-    except (KeyError, EOFError, tarfile.TarError, zlib.error):
+    except KeyError, EOFError, tarfile.TarError, zlib.error:
         return False

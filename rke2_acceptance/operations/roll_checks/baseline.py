@@ -36,7 +36,7 @@ from rke2_acceptance.procedures.rolls.state import RELEASE_LABEL
 if TYPE_CHECKING:
     from rke2_acceptance.cluster.inventory.cluster import Cluster, Taint
     from rke2_acceptance.cluster.queries.findings import Findings
-    from rke2_acceptance.cluster.queries.kube.model import ObjectT
+    from rke2_acceptance.cluster.queries.kube.model import Object
     from rke2_acceptance.cluster.queries.kube.workloads import Workload
     from rke2_acceptance.cluster.queries.query import Query
     from rke2_acceptance.operations.roll_checks.context import RollContext
@@ -51,7 +51,9 @@ _MANAGED_LABEL: Final = re.compile(
 _MANAGED_TAINT: Final = re.compile(r"node\.(kubernetes|cilium)\.io/.*|\w+ClusterAutoscaler")
 
 
-def query_list(cluster: Cluster, path: str, kind: type[ObjectT]) -> Query[dict[str, ObjectT]]:
+def query_list[ObjectT: Object](
+    cluster: Cluster, path: str, kind: type[ObjectT]
+) -> Query[dict[str, ObjectT]]:
     """Request the list at `path`, and return it as `read_list` does."""
     return read_list((yield objects.build_list_request(cluster, path)), kind)
 

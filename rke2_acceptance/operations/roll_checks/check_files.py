@@ -163,7 +163,7 @@ def _list_imported_neighbours(file: Path, source: bytes) -> list[Path]:
     try:
         with warnings.catch_warnings(action="ignore"):
             statements = list(ast.walk(ast.parse(source)))
-    except (SyntaxError, ValueError, RecursionError, MemoryError):
+    except SyntaxError, ValueError, RecursionError, MemoryError:
         return []  # Importing the file will report this.
     modules: set[str] = set()
     for statement in statements:

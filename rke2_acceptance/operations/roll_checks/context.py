@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime
-from typing import TYPE_CHECKING, Any, Final, TypeAlias, cast
+from typing import TYPE_CHECKING, Any, Final, cast
 
 from rke2_acceptance.cluster.inventory.access import (
     Reason,
@@ -46,7 +46,7 @@ if TYPE_CHECKING:
     from rke2_acceptance.procedures.rolls.state import Roll
     from rke2_acceptance.records.applylog.record import GateRecord
 
-RollCheck: TypeAlias = Callable[["RollContext"], Query[Findings]]
+type RollCheck = Callable[[RollContext], Query[Findings]]
 """A check that yields its requests, like a query, and returns its findings."""
 
 _PINS_OF_RKE2: Final = frozenset({"rke2", "kubernetes", "etcd"})

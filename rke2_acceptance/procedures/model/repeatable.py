@@ -6,7 +6,7 @@ import inspect
 from dataclasses import dataclass, field, replace
 from itertools import chain, groupby
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Protocol, TypeAlias, TypeVar
+from typing import TYPE_CHECKING, Any, Protocol
 
 from rke2_acceptance.cluster.inventory.parts import Part
 from rke2_acceptance.procedures.model.gate import Gate
@@ -18,8 +18,7 @@ if TYPE_CHECKING:
     from rke2_acceptance.cluster.inventory.cluster import Cluster, Node
     from rke2_acceptance.procedures.model.gate import Step
 
-TestT = TypeVar("TestT", bound="Callable[..., None]")
-Condition: TypeAlias = "tuple[Callable[[Any, Cluster], bool], str]"
+type Condition = tuple[Callable[[Any, Cluster], bool], str]
 """Returns whether an instance on a cluster needs a gate, and the reason to give if it does not."""
 
 
@@ -89,7 +88,7 @@ class RepeatableStep:
         """Return the name of the step, with which the ids of its gates begin."""
         return self.phase.value
 
-    def gate(
+    def gate[TestT: Callable[..., None]](
         self,
         name: str,
         *,

@@ -6,7 +6,7 @@ These rules need no measurement. The gates of `next` and `after` check the clust
 from __future__ import annotations
 
 import shlex
-from typing import TYPE_CHECKING, Final, TypeAlias
+from typing import TYPE_CHECKING, Final
 
 from rke2_acceptance.cluster.queries.findings import Finding, Hint
 from rke2_acceptance.common.messages.text import format_first_names, sanitize
@@ -21,7 +21,7 @@ if TYPE_CHECKING:
     from rke2_acceptance.procedures.rolls.events import RollEvent
     from rke2_acceptance.procedures.rolls.state import Roll
 
-FormatCommand: TypeAlias = "Callable[[str], str]"
+type FormatCommand = Callable[[str], str]
 """Turns words such as `node NAME` into the whole command, with the options of this run."""
 _MAX_TEXT_LENGTH: Final = 300
 _MAX_LISTED_NODES: Final = 5

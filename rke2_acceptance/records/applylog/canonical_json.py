@@ -6,12 +6,12 @@ A record thus has exactly one hash, and even a change of white space or escaping
 import json
 from collections.abc import Mapping, Sequence
 from datetime import UTC, datetime
-from typing import NoReturn, TypeAlias
+from typing import NoReturn
 
 from rke2_acceptance.records.applylog.errors import RecordError
 
 # The containers are read-only, and so covariant: a list of objects is also a list of JSON.
-JSON: TypeAlias = bool | int | float | str | Sequence["JSON"] | Mapping[str, "JSON"] | None
+type JSON = bool | int | float | str | Sequence[JSON] | Mapping[str, JSON] | None
 MAX_DEPTH = 64  # Deeper nesting is of no use, and breaks JSON parsers.
 _MAX_DIGITS = 100
 # Much larger integers do not fit in a float, and Python may refuse to convert them to text.
@@ -55,7 +55,7 @@ def parse_canonical_object(raw: bytes) -> dict[str, JSON]:
         is_canonical = encode_canonical(value) == raw
     except RecordError:
         raise
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         raise RecordError("it is not JSON") from None
     if not isinstance(value, dict):
         raise RecordError("it is not a JSON object")

@@ -57,7 +57,7 @@ def is_last_line(folder: Path, tail: bytes) -> bool:
     """
     try:
         return LogLine.decode(tail).head == read_head(folder)
-    except (RecordError, LedgerError):
+    except RecordError, LedgerError:
         return False
 
 

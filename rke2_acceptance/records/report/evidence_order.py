@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from enum import Enum, IntEnum, auto
 from itertools import groupby
-from typing import TYPE_CHECKING, Final, TypeVar
+from typing import TYPE_CHECKING, Final
 
 from rke2_acceptance.cluster.queries.finding_codes import FindingCode
 from rke2_acceptance.common.findings.causes import Cause
@@ -19,7 +19,6 @@ if TYPE_CHECKING:
     from rke2_acceptance.records.applylog.canonical_json import JSON
     from rke2_acceptance.records.applylog.explanations import Explanation
 
-T = TypeVar("T")
 
 # A missing CNI is not listed, because the errors of almost any pod can follow from it.
 _ABSENCE_CODES: Final = frozenset(
@@ -68,7 +67,7 @@ def list_logged_effects(row: Mapping[str, JSON]) -> list[str]:
     return [str(effect) for step in steps for effect in list_or_empty(step)]
 
 
-def put_prerequisites_first(cards: Sequence[T], waits_for: Callable[[T, T], bool]) -> list[T]:
+def put_prerequisites_first[T](cards: Sequence[T], waits_for: Callable[[T, T], bool]) -> list[T]:
     """Move the cards for which another one waits in front of it, and otherwise keep the order."""
     ordered: list[T] = []
     visited: set[int] = set()
@@ -112,7 +111,7 @@ def classify_evidence(
     return Evidence.STATE
 
 
-def order_by_evidence(
+def order_by_evidence[T](
     cards: Iterable[T], *, severity: Callable[[T], object], evidence: Callable[[T], Evidence]
 ) -> list[T]:
     """Move the cards that only report an absence behind the last equally severe error.

@@ -9,7 +9,7 @@ import re
 import shlex
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
-from typing import TYPE_CHECKING, Final, TypeAlias
+from typing import TYPE_CHECKING, Final
 
 from rke2_acceptance.cluster.inventory.parts import Part
 from rke2_acceptance.cluster.queries.findings import Finding, Fix, Level
@@ -67,9 +67,9 @@ _LASTING_TAINT: Final = (
     "--clear-latch, set it again yourself, and repeat the drill"
 )
 
-Leftover: TypeAlias = tuple[str, str]
+type Leftover = tuple[str, str]
 """A node's name, and `CORDON`, `KEEPALIVED` or a `TAINT`."""
-_State: TypeAlias = "str | Unknown | None"
+type _State = str | Unknown | None
 """None if the node is in service. Otherwise, the time of its cordon or keepalived's state."""
 
 

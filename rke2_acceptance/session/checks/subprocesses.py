@@ -11,7 +11,7 @@ import subprocess
 import sys
 import traceback
 from contextlib import contextmanager
-from typing import TYPE_CHECKING, Any, Final, TypeAlias
+from typing import TYPE_CHECKING, Any, Final
 
 import pytest
 
@@ -21,9 +21,11 @@ if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
     from types import FrameType
 
-Process: TypeAlias = (
-    "subprocess.CalledProcessError | subprocess.TimeoutExpired"
-    " | subprocess.CompletedProcess[Any] | subprocess.Popen[Any]"
+type Process = (
+    subprocess.CalledProcessError
+    | subprocess.TimeoutExpired
+    | subprocess.CompletedProcess[Any]
+    | subprocess.Popen[Any]
 )
 _ERROR_TYPES: Final = (subprocess.CalledProcessError, subprocess.TimeoutExpired)
 _PROCESS_TYPES: Final = (*_ERROR_TYPES, subprocess.CompletedProcess, subprocess.Popen)

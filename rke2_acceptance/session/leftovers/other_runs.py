@@ -51,7 +51,7 @@ def find_remote_drill(run: RunState) -> RunningDrill | None:
     """
     try:
         owner = DrillLocks(run.cluster, run.client, {}).read_lock_owner()
-    except (InconclusiveError, ValueError, TypeError):
+    except InconclusiveError, ValueError, TypeError:
         return None
     if (locked_at := parse_utc(owner.get("at"))) is None:
         return None

@@ -57,7 +57,7 @@ def read_last_restore_start(
     try:
         clocks, restarts = starts[-1]["clocks"], starts[-1]["restarts"]
         return {name: RestoreBaseline(int(clocks[name]), int(restarts[name])) for name in nodes}
-    except (KeyError, TypeError, ValueError):
+    except KeyError, TypeError, ValueError:
         raise InconclusiveError(
             Finding("the log lacks a node's clock at the start of the restore")
         ) from None

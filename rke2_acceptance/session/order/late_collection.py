@@ -31,7 +31,7 @@ def collect_safety_gate(session: pytest.Session, gate: Gate) -> list[pytest.Item
             items = list(_collect_tests(_get_collector(session, path)))
         else:
             items = collect_gate_file(session, gate.id)
-    except (Exception, SystemExit, pytest.skip.Exception, pytest.fail.Exception):
+    except Exception, SystemExit, pytest.skip.Exception, pytest.fail.Exception:
         items = []
     items = [item for item in items if (other := get_gate(item)) and other.id == gate.id]
     if not items:
@@ -53,9 +53,10 @@ def _get_collector(session: pytest.Session, path: Path) -> pytest.Collector:
     roots = [config.rootpath, *list_gate_directories(config.stash[CLUSTER])]
     has_parent = path.is_file() or any(root in path.parents for root in roots)
     parent = _get_collector(session, path.parent) if has_parent else session
-    collector: pytest.Collector
     if path.is_file():
-        collector = parent.ihook.pytest_pycollect_makemodule(module_path=path, parent=parent)
+        collector: pytest.Collector = parent.ihook.pytest_pycollect_makemodule(
+            module_path=path, parent=parent
+        )
     else:
         collector = parent.ihook.pytest_collect_directory(path=path, parent=parent)
         # This loads the directory's conftest.py, and imports none of its tests.

@@ -107,7 +107,7 @@ class ReportPagePlugin:
 
     def _write_shared_report(self, run: Run, writer: str, original: str) -> Path:
         """Update the report that this run shares with others of its kind, and return its path."""
-        context = self._build_context(run) | {"log_directory": ""}
+        context: dict[str, Any] = self._build_context(run) | {"log_directory": ""}
         page = templating.render_run_page(data=_PYTEST_HTML_DATA.findall(original), **context)
         path: Path = load_function(writer)(run.ledger.folder, run.ledger.run, context["log"], page)
         return path

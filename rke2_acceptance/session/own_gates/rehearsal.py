@@ -192,7 +192,7 @@ def _override_outcome(item: pytest.Item) -> Iterator[_Gaps]:
         # The failed undo keeps its own record, but the lab's answers have confirmed nothing.
         reason = format_findings([*dict.fromkeys(findings), str(error)])
         raise UndoFailedError(reason, confirmed=False, original_error=None) from error
-    except (Exception, pytest.fail.Exception):
+    except Exception, pytest.fail.Exception:
         findings += questions
         if not findings:
             raise

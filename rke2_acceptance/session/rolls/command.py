@@ -191,7 +191,7 @@ def run_command(session: pytest.Session) -> None:
             changes = _find_node_changes(config, state, roll)
         except InconclusiveError as unreadable:
             error = unreadable
-    except (pytest.UsageError, KeyboardInterrupt):
+    except pytest.UsageError, KeyboardInterrupt:
         target.disable_html_report(config)
         raise
     finally:

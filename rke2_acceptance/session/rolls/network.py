@@ -5,7 +5,7 @@ from __future__ import annotations
 from contextlib import ExitStack, suppress
 from dataclasses import dataclass, replace
 from operator import not_
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import TYPE_CHECKING, Any
 
 from rke2_acceptance.cluster.queries.findings import (
     Finding,
@@ -31,8 +31,6 @@ if TYPE_CHECKING:
     from rke2_acceptance.operations.roll_checks.context import RollContext
     from rke2_acceptance.session.rolls.request import RollRequest
     from rke2_acceptance.session.run import Run
-
-T = TypeVar("T")
 
 
 @dataclass
@@ -148,7 +146,7 @@ class RollNetworkTest:
                 )
         return remaining
 
-    def _wait(self, observe: Callable[[], T], until: Callable[[T], bool], **options: Any) -> T:
+    def _wait[T](self, observe: Callable[[], T], until: Callable[[T], bool], **options: Any) -> T:
         """Poll for the full time even after a failed gate, because pods must start and go."""
         options.pop("shared", None)
         live = self.run.live

@@ -10,7 +10,7 @@ from __future__ import annotations
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from functools import partial
-from typing import TYPE_CHECKING, Final, TypeVar
+from typing import TYPE_CHECKING, Final
 
 from rke2_acceptance.cluster.queries.findings import (
     Finding,
@@ -50,7 +50,6 @@ if TYPE_CHECKING:
     from rke2_acceptance.procedures.rolls.state import Roll
     from rke2_acceptance.session.rolls.runner import RollRunner
 
-T = TypeVar("T")
 
 _RELEASE_CHECKS: Final[tuple[RollCheck, ...]] = (
     plans.check_one_plan_upgrades_node,
@@ -420,7 +419,7 @@ class Pacer:
         nodes = state.released.values()
         return {node.name for node in nodes if node.get_label(RELEASE_LABEL) == self._roll_id}
 
-    def _retry(self, action: Callable[[], T], description: str) -> T:
+    def _retry[T](self, action: Callable[[], T], description: str) -> T:
         """Return the action's result, and repeat it for a while if it is inconclusive."""
         wait = self._runner.create_context(self._runner.roll, None).wait
         return wait(

@@ -5,7 +5,7 @@ A step holds no lock while it waits, so a killed step leaves nothing to release.
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any, Final, TypeVar
+from typing import TYPE_CHECKING, Any, Final
 
 from rke2_acceptance.cluster.queries.findings import Finding, Hint
 from rke2_acceptance.cluster.queries.polling import poll_until
@@ -28,7 +28,6 @@ if TYPE_CHECKING:
     from rke2_acceptance.procedures.rolls.store import RollStore
     from rke2_acceptance.session.output.live import LiveLine
 
-T = TypeVar("T")
 
 # Each attempt that fails means that another run has succeeded, so this is above any batch's size.
 _MAX_WRITE_ATTEMPTS: Final = 200
@@ -101,7 +100,7 @@ class SharedState:
             self.on_read(roll)
         return roll
 
-    def _retry(self, action: Callable[[], T], within: float) -> T:
+    def _retry[T](self, action: Callable[[], T], within: float) -> T:
         """Return the action's result, and repeat it for a while if it is inconclusive."""
         if not within:
             return action()

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import time
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Final, Self, TypeVar
+from typing import TYPE_CHECKING, Final, Self
 
 from rke2_acceptance.cluster.inventory.limits import format_timeout
 from rke2_acceptance.cluster.queries.findings import FindingsMessage, split_into_findings
@@ -25,7 +25,6 @@ if TYPE_CHECKING:
     from rke2_acceptance.cluster.queries.polling import Sleep
     from rke2_acceptance.session.run import Run
 
-T = TypeVar("T")
 
 _FIRST_REMINDER_SECONDS: Final = 30.0
 _LONGEST_REMINDER_SECONDS: Final = 240.0
@@ -137,7 +136,7 @@ class RollWait:
         self.within = 0.0
         self._reason_for_one_sample = reason
 
-    def poll(self, observe: Callable[[], T], until: Callable[[T], bool], every: float) -> T:
+    def poll[T](self, observe: Callable[[], T], until: Callable[[T], bool], every: float) -> T:
         """Return the first acceptable sample. `poll_until` describes the arguments and errors."""
         with self._display:
             try:
@@ -158,7 +157,7 @@ class RollWait:
                     message.since = MeasuredWait(summary)
                 raise
 
-    def _take_sample(self, observe: Callable[[], T]) -> T:
+    def _take_sample[T](self, observe: Callable[[], T]) -> T:
         """Return a sample, and note what it has found and whether that is progress."""
         self._attempts += 1
         try:

@@ -179,7 +179,7 @@ class _Server(asyncssh.SSHServer):
             await self._behave(process, command)
         except (asyncssh.SignalReceived, asyncssh.BreakReceived) as signal:
             host.signals.append(getattr(signal, "signal", "break"))
-        except (BrokenPipeError, ConnectionError, asyncssh.Error):
+        except BrokenPipeError, ConnectionError, asyncssh.Error:
             pass
         finally:
             host.gauge.now -= 1
@@ -221,7 +221,7 @@ async def _program(process, word, *numbers):
     match word:
         case "out" | "err" | "both" | "spin":
             streams = [process.stderr] if word == "err" else [process.stdout, process.stderr]
-            await asyncio.gather(*map(_write_filler, streams, numbers or [1 << 60]))
+            await asyncio.gather(*map(_write_filler, streams, numbers or [1 << 60], strict=False))
         case "cat":
             process.stdout.write(await process.stdin.read())
         case "sleep" | "hold":

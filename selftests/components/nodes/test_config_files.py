@@ -191,7 +191,7 @@ def test_the_parser_agrees_with_pyyaml_on_strings(fragments):
     text = "token: " + "".join(fragments) + "\ntls-san: a\n"
     try:
         document = yaml.load(text, yaml.CSafeLoader)
-    except (yaml.YAMLError, ValueError):
+    except yaml.YAMLError, ValueError:
         return
     keys = document.keys() & {"token", *RETAINED_CONFIG_KEYS}
     strings = {key: [document[key]] for key in keys if isinstance(document[key], str)}

@@ -41,6 +41,12 @@ def test_the_digest_is_the_same_on_every_version_of_python():
     assert compute_digest() == "007c2e580526c7df4f01909a55c29ffc2319d00ace3f869c1d94552ba5325da9"
 
 
+def test_a_test_with_imports_keeps_the_digest_that_an_older_python_stored():
+    tree = ast.parse("def test_a():\n    import json\n    from os import path\n")
+    stored = "ac8e1f20281431a3d1d7f2a860a137a05243a64d0e9731eebc4c33ce6cffcfc6"
+    assert code.compute_digest(tree.body) == stored
+
+
 @pytest.mark.parametrize(
     ("old", "new"),
     [

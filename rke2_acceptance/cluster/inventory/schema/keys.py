@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass, fields, replace
 from enum import Enum, auto
-from typing import TYPE_CHECKING, Any, Final, TypeAlias
+from typing import TYPE_CHECKING, Any, Final
 
 from rke2_acceptance.cluster.inventory import values
 from rke2_acceptance.cluster.inventory.access import Rke2Paths
@@ -104,7 +104,7 @@ class MapOf:
     expected: str = "lower-case letters, digits, `_`, `.` and `-`"
 
 
-ValueType: TypeAlias = Scalar[Any] | Table | ListOf | MapOf
+type ValueType = Scalar[Any] | Table | ListOf | MapOf
 
 
 _ALWAYS = Required.ALWAYS

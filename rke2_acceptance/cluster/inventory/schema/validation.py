@@ -6,7 +6,6 @@ A rule skips the values that are None, because those are absent or were already 
 from collections.abc import Hashable, Iterable, Iterator
 from ipaddress import IPv4Address
 from itertools import combinations
-from typing import TypeAlias
 
 from rke2_acceptance.cluster.inventory import values
 from rke2_acceptance.cluster.inventory.cluster import Role
@@ -16,7 +15,7 @@ from rke2_acceptance.cluster.inventory.pools import MIN_PLATFORM_WORKERS
 from rke2_acceptance.cluster.inventory.schema.keys import VM_KEYS, Required
 from rke2_acceptance.cluster.inventory.schema.reader import Section
 
-Errors: TypeAlias = Iterator[InventoryError]
+type Errors = Iterator[InventoryError]
 _TYPICAL_RUNBOOK_KEYS = ("keepalived", "worker_label", "control_plane_taint")
 
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, TypeVar
+from typing import TYPE_CHECKING
 
 from rke2_acceptance.cluster.queries.findings import Diagnose, Finding
 from rke2_acceptance.cluster.queries.requests import SEE_EVIDENCE, only_reads
@@ -20,10 +20,8 @@ if TYPE_CHECKING:
 
     from rke2_acceptance.cluster.queries.requests import CommandResult, Result
 
-T = TypeVar("T")
 
-
-def parse_or_unknown(result: Result, parse: Callable[[str], T]) -> T | Unknown:
+def parse_or_unknown[T](result: Result, parse: Callable[[str], T]) -> T | Unknown:
     """Parse the stdout of a command, or return `Unknown` if the command or the parser failed."""
     return value_or_unknown(lambda: parse_stdout(require_success(result), parse))
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from typing import TYPE_CHECKING, Final, TypeVar
+from typing import TYPE_CHECKING, Final
 
 from rke2_acceptance.cluster.queries import json_models
 from rke2_acceptance.cluster.queries.commands import KUBECTL
@@ -16,7 +16,6 @@ if TYPE_CHECKING:
 
     from rke2_acceptance.cluster.inventory.cluster import Cluster
 
-T = TypeVar("T")
 
 _KLOG_PATTERN: Final = re.compile(
     r"(?P<level>[IWEF])\d{4} \d\d:\d\d:\d\d\.\d+ +\d+ [\w./-]+\.go:\d+\] (?P<text>.*)"
@@ -40,7 +39,7 @@ def build_kubectl_get(cluster: Cluster, resource: str, host: str | None = None) 
     )
 
 
-def parse_kubectl_result(result: Result, parse: Callable[[str], T]) -> T:
+def parse_kubectl_result[T](result: Result, parse: Callable[[str], T]) -> T:
     """Parse the result of `build_kubectl_get` with `parse`. The command must have succeeded."""
     return parse_stdout(require_success(result), parse)
 

@@ -6,13 +6,13 @@ The `get_…` functions decode a list once for all checks. What they return must
 from __future__ import annotations
 
 from dataclasses import replace
-from typing import TYPE_CHECKING, Any, Final, TypeVar, cast
+from typing import TYPE_CHECKING, Any, Final, cast
 from urllib.parse import quote
 
 from rke2_acceptance.cluster.queries.findings import Diagnose, Finding
 from rke2_acceptance.cluster.queries.kube import objects
 from rke2_acceptance.cluster.queries.kube.events import Event
-from rke2_acceptance.cluster.queries.kube.model import MetadataPage, ObjectT, Page, decode
+from rke2_acceptance.cluster.queries.kube.model import MetadataPage, Object, Page, decode
 from rke2_acceptance.cluster.queries.kube.nodes import RegisteredNode
 from rke2_acceptance.cluster.queries.kube.pod_model import PodObject
 from rke2_acceptance.cluster.queries.kube.pods import PodSummary, summarize_pods
@@ -27,7 +27,7 @@ if TYPE_CHECKING:
 
     from rke2_acceptance.cluster.inventory.cluster import Cluster
     from rke2_acceptance.cluster.queries.context import Context
-    from rke2_acceptance.cluster.queries.kube.model import ListMetadata, StructT
+    from rke2_acceptance.cluster.queries.kube.model import ListMetadata, Struct
     from rke2_acceptance.cluster.queries.prefetch import BatchClient
     from rke2_acceptance.cluster.queries.requests import Client, Result
 
@@ -41,7 +41,6 @@ METADATA_ONLY: Final = (
 """The header that requests only metadata. It offers no alternative that would include contents."""
 _MAX_PAGES: Final = 2000
 _LISTS: Final[dict[tuple[Result, type, object], object]] = {}
-T = TypeVar("T")
 
 
 class PageCursor:
@@ -86,7 +85,9 @@ def request_metadata_list(cluster: Cluster, path: str, label_selector: str) -> K
     return KubeGet(f"{path}?{query}", cluster.limits.kubectl, headers=(METADATA_ONLY,))
 
 
-def read_pages(client: Client, result: Result, kind: type[StructT]) -> Iterator[StructT]:
+def read_pages[StructT: Struct](
+    client: Client, result: Result, kind: type[StructT]
+) -> Iterator[StructT]:
     """Yield the objects of a list, starting with its first page. Later pages are not cached.
 
     Raises:
@@ -127,7 +128,7 @@ def is_kind_absent(ctx: Context, result: Result) -> bool:
     return result.status == 404
 
 
-def get_objects(ctx: Context, kind: type[ObjectT]) -> list[ObjectT]:
+def get_objects[ObjectT: Object](ctx: Context, kind: type[ObjectT]) -> list[ObjectT]:
     """Return all objects of a kind."""
     return _read_once(ctx, kind, list)
 
@@ -174,12 +175,14 @@ def _keep_latest_events(events: Iterator[Event]) -> dict[str, Event]:
     return latest
 
 
-def _read_once(ctx: Context, kind: type[ObjectT], summarize: Callable[[Iterator[ObjectT]], T]) -> T:
+def _read_once[ObjectT: Object, T](
+    ctx: Context, kind: type[ObjectT], summarize: Callable[[Iterator[ObjectT]], T]
+) -> T:
     """Return what `summarize` makes of all objects of a kind."""
     return _summarize_once(ctx, get_first_page(ctx, kind.path), kind, summarize)
 
 
-def _summarize_once(
+def _summarize_once[StructT: Struct, T](
     ctx: Context,
     first_page: Result,
     kind: type[StructT],

@@ -15,7 +15,7 @@ import shlex
 from datetime import UTC, datetime
 from functools import lru_cache
 from operator import attrgetter
-from typing import TYPE_CHECKING, Annotated, Any, ClassVar, Final, Generic, Literal, TypeVar, cast
+from typing import TYPE_CHECKING, Annotated, Any, ClassVar, Final, Literal, cast
 
 import msgspec
 from msgspec import Meta, field
@@ -275,10 +275,6 @@ class Object(Struct, frozen=True):
             require_fields(owner, "kind", *(("name", "uid") if owner.controller else ()))
 
 
-StructT = TypeVar("StructT", bound=Struct)
-ObjectT = TypeVar("ObjectT", bound=Object)
-
-
 class ListMetadata(Struct, frozen=True):
     """The metadata of a list. `token` is empty on its last page."""
 
@@ -287,7 +283,7 @@ class ListMetadata(Struct, frozen=True):
     remaining_item_count: int = 0
 
 
-class Page(Struct, Generic[StructT], frozen=True):
+class Page[StructT: Struct](Struct, frozen=True):
     """A list of objects, or one page of it."""
 
     kind: str
@@ -299,7 +295,7 @@ class Page(Struct, Generic[StructT], frozen=True):
             raise ParseError("the response is not a list")
 
 
-class MetadataPage(Page[StructT], frozen=True):
+class MetadataPage[StructT: Struct](Page[StructT], frozen=True):
     """A page with only the objects' metadata. The API writes its items as null if it has none."""
 
     items: list[StructT] = field(default_factory=list)
@@ -316,7 +312,7 @@ def parse_list_size(text: str) -> int:
     return len(page.items or ()) + page.metadata.remaining_item_count
 
 
-def parse_object(text: str, kind: type[ObjectT]) -> ObjectT:
+def parse_object[ObjectT: Object](text: str, kind: type[ObjectT]) -> ObjectT:
     """Parse the JSON of one complete object that states this kind, or raise `ParseError`."""
     item = decode(text, kind, strict=True)
     if kind.kind_name and not item.kind:
@@ -325,7 +321,7 @@ def parse_object(text: str, kind: type[ObjectT]) -> ObjectT:
     return item
 
 
-def parse_list(text: str, kind: type[ObjectT]) -> tuple[ObjectT, ...]:
+def parse_list[ObjectT: Object](text: str, kind: type[ObjectT]) -> tuple[ObjectT, ...]:
     """Parse the JSON of a list of complete objects, which may be empty, or raise `ParseError`."""
     items = decode_page(text, kind, strict=True).items
     for item in items:
@@ -333,18 +329,20 @@ def parse_list(text: str, kind: type[ObjectT]) -> tuple[ObjectT, ...]:
     return tuple(items)
 
 
-def parse_unique_list(text: str, kind: type[ObjectT]) -> tuple[ObjectT, ...]:
+def parse_unique_list[ObjectT: Object](text: str, kind: type[ObjectT]) -> tuple[ObjectT, ...]:
     """Parse a list as `parse_list` does, and also reject a name that is repeated."""
     return require_unique(parse_list(text, kind), f"a {kind.kind_name}", str)
 
 
-def decode_page(text: str, kind: type[StructT], *, strict: bool = False) -> Page[StructT]:
+def decode_page[StructT: Struct](
+    text: str, kind: type[StructT], *, strict: bool = False
+) -> Page[StructT]:
     """Decode the JSON of a list, or of one page of it, as `decode` does."""
     page: Page[StructT] = decode(text, cast("Any", Page)[kind], strict=strict)
     return page
 
 
-def decode(text: str, kind: type[StructT], *, strict: bool = False) -> StructT:
+def decode[StructT: Struct](text: str, kind: type[StructT], *, strict: bool = False) -> StructT:
     """Decode JSON as that type, or raise `ParseError`.
 
     Go writes some empty values as null, which counts as absent unless `strict` is set.

@@ -5,7 +5,7 @@ from __future__ import annotations
 import shlex
 from typing import TYPE_CHECKING
 
-from rke2_acceptance.cluster.queries.kube.model import ObjectT, decode_page
+from rke2_acceptance.cluster.queries.kube.model import Object, decode_page
 from rke2_acceptance.cluster.queries.kube.objects import parse_response
 from rke2_acceptance.common.messages.text import sanitize
 
@@ -13,7 +13,7 @@ if TYPE_CHECKING:
     from rke2_acceptance.cluster.queries.requests import Result
 
 
-def read_list(result: Result, kind: type[ObjectT]) -> dict[str, ObjectT]:
+def read_list[ObjectT: Object](result: Result, kind: type[ObjectT]) -> dict[str, ObjectT]:
     """Return the objects of a list by `namespace/name`, except those that are being deleted."""
     listing = parse_response(result, lambda text: decode_page(text, kind))
     return {sanitize(str(item.metadata), 320): item for item in listing.items if not item.deleting}

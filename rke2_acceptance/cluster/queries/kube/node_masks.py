@@ -3,14 +3,14 @@
 from __future__ import annotations
 
 from collections import defaultdict
-from typing import TYPE_CHECKING, TypeAlias
+from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator, Mapping
 
     from rke2_acceptance.cluster.queries.kube.nodes import RegisteredNode
 
-NodeMask: TypeAlias = int
+type NodeMask = int
 """A set of nodes, in which the cluster's first node is the lowest bit."""
 
 

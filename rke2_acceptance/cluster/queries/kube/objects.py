@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 from contextlib import suppress
-from typing import TYPE_CHECKING, Any, Final, Literal, TypeVar
+from typing import TYPE_CHECKING, Any, Final, Literal
 from urllib.parse import quote
 
 from rke2_acceptance.cluster.queries.findings import Diagnose, Finding, Fix, Hint
 from rke2_acceptance.cluster.queries.json_models import JsonModel, as_json
-from rke2_acceptance.cluster.queries.kube.model import ObjectT, parse_object, parse_unique_list
+from rke2_acceptance.cluster.queries.kube.model import Object, parse_object, parse_unique_list
 from rke2_acceptance.cluster.queries.requests import (
     ConnectionRejected,
     ExecResult,
@@ -29,7 +29,6 @@ if TYPE_CHECKING:
     from rke2_acceptance.cluster.inventory.cluster import Cluster
     from rke2_acceptance.cluster.queries.query import Query
 
-T = TypeVar("T")
 
 FORBIDDEN_CAUSE: Final = "the API returned HTTP 403"
 """The cause that the findings of all refused requests share."""
@@ -72,13 +71,15 @@ def build_list_request(
     return KubeGet(f"{path}?{query}" if query else path, cluster.limits.kubectl, slim=True)
 
 
-def query_list(cluster: Cluster, kind: type[ObjectT], path: str = "") -> Query[tuple[ObjectT, ...]]:
+def query_list[ObjectT: Object](
+    cluster: Cluster, kind: type[ObjectT], path: str = ""
+) -> Query[tuple[ObjectT, ...]]:
     """Return all objects of a kind, or those of the list at `path`."""
     result = yield build_list_request(cluster, path or kind.path)
     return parse_response(result, lambda text: parse_unique_list(text, kind))
 
 
-def query_object(
+def query_object[ObjectT: Object](
     cluster: Cluster, kind: type[ObjectT], name: str, namespace: str = ""
 ) -> Query[ObjectT | None]:
     """Return the named object, or None if the API reports that it does not exist."""
@@ -86,7 +87,7 @@ def query_object(
     return parse_response_or_none(result, lambda text: parse_object(text, kind))
 
 
-def parse_response(result: Result, parse: Callable[[str], T]) -> T:
+def parse_response[T](result: Result, parse: Callable[[str], T]) -> T:
     """Parse the body of an HTTP 200 response with `parse` and return the parsed value.
 
     Raises:
@@ -111,7 +112,7 @@ def parse_response(result: Result, parse: Callable[[str], T]) -> T:
         ) from None
 
 
-def parse_response_or_none(result: Result, parse: Callable[[str], T]) -> T | None:
+def parse_response_or_none[T](result: Result, parse: Callable[[str], T]) -> T | None:
     """Parse the response for one object, or return None if the object does not exist.
 
     Only a 404 that names the requested object counts. A 404 for an unknown path does not.

@@ -140,7 +140,7 @@ def _parse_page(body: bytes, *, slim: bool) -> dict[str, Any] | None:
     """Return the page as a JSON object, or None if it is not a Kubernetes list."""
     try:
         document = json.loads(body, object_hook=_drop_unused_fields if slim else None)
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return None
     if not isinstance(document, dict) or not isinstance(document.get("items"), list):
         return None

@@ -276,9 +276,9 @@ def _send_and_receive(
             # The response has begun, so this is no sign of a kubelet that cannot be reached.
             raise TransportError(Finding(str(error), cause=SLOW_RESPONSE_CAUSE)) from None
         raise
-    except (http.client.IncompleteRead, http.client.RemoteDisconnected, EOFError):
+    except http.client.IncompleteRead, http.client.RemoteDisconnected, EOFError:
         raise IncompleteResponseError from None
-    except (gzip.BadGzipFile, zlib.error):
+    except gzip.BadGzipFile, zlib.error:
         raise EndpointError("invalid HTTP response (its gzip data is damaged)") from None
     except (http.client.HTTPException, ValueError) as error:
         raise EndpointError(

@@ -199,6 +199,6 @@ def _parse_json_object(reply: HttpReply) -> dict[str, Any] | None:
     """Return the body if it is a small JSON object, or else None."""
     try:
         document = json.loads(reply.body[:_MAX_ERROR_BYTES])
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return None
     return document if isinstance(document, dict) else None

@@ -6,7 +6,7 @@ import io
 import ssl
 from contextlib import suppress
 from functools import partial
-from typing import TYPE_CHECKING, Protocol, TypeVar
+from typing import TYPE_CHECKING, Protocol
 
 from rke2_acceptance.cluster.inventory.limits import format_timeout
 from rke2_acceptance.cluster.transport.errors import (
@@ -28,7 +28,6 @@ if TYPE_CHECKING:
     from rke2_acceptance.cluster.queries.deadline import Deadline
     from rke2_acceptance.cluster.transport.ssh.channel import ParentConnection
 
-T = TypeVar("T")
 _READ_CHUNK_BYTES = 64 * 1024
 
 
@@ -144,7 +143,7 @@ class TlsConnection:
         """Close the channel without a TLS shutdown. Any thread may call this."""
         self._channel.close()
 
-    def _run_tls_operation(self, operation: Callable[[], T]) -> T:
+    def _run_tls_operation[T](self, operation: Callable[[], T]) -> T:
         """Run a TLS operation, exchanging data over the channel until it completes."""
         try:
             while True:

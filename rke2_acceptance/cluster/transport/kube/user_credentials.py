@@ -166,7 +166,7 @@ class UserCredentials:
                 context = create_tls_context(
                     self.authority, output.certificate, output.key, verify=self.verify
                 )
-            except (OSError, ValueError):
+            except OSError, ValueError:
                 raise PluginError("printed a certificate and a key that do not match") from None
         authorization = output.token and f"Bearer {output.token}"
         self._current = Credential(context, authorization, output.certificate)

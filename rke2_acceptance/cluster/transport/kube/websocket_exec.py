@@ -94,7 +94,7 @@ class ExecOutputBuffer:
         """
         try:
             return _parse_exit_code(json.loads(self.status or b""))
-        except (ValueError, LookupError, TypeError, AttributeError, StopIteration, RecursionError):
+        except ValueError, LookupError, TypeError, AttributeError, StopIteration, RecursionError:
             observed = to_printable_line(bytes(self.status or b""))
             raise TransportError("the command's exit status cannot be parsed", observed) from None
 
@@ -150,7 +150,7 @@ def exec_in_pod(
     try:
         while _receive_frame(socket, connection, buffer):
             pass
-    except (WebSocketConnectionClosedException, ResponseTimeoutError):
+    except WebSocketConnectionClosedException, ResponseTimeoutError:
         if buffer.status is None and deadline.expired:
             observed = f"the command timed out after {format_timeout(deadline.timeout)}"
             progress = (

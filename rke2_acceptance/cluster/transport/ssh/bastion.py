@@ -7,7 +7,7 @@ import re
 import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
-from typing import TYPE_CHECKING, Final, TypeVar
+from typing import TYPE_CHECKING, Final
 
 from rke2_acceptance.cluster.queries.deadline import Deadline
 from rke2_acceptance.cluster.queries.finding_codes import FindingCode
@@ -37,7 +37,6 @@ if TYPE_CHECKING:
     from rke2_acceptance.cluster.transport.ssh.peer import Peer
     from rke2_acceptance.cluster.transport.ssh.sudo import SudoPassword
 
-T = TypeVar("T")
 
 _MAX_ORIGINS: Final = 5
 """The most hosts that are tried as the origin of one tunnel."""
@@ -401,7 +400,7 @@ class BastionTransport:
         relay = HostRelay(connector, self._dialer.dial, limits.reconnect_backoff)
         return self._relays.setdefault(connector, relay)
 
-    def _call_on_origin(self, deadline: Deadline, operation: Callable[[SshConnection], T]) -> T:
+    def _call_on_origin[T](self, deadline: Deadline, operation: Callable[[SshConnection], T]) -> T:
         """Call `operation` with the origin's connection, moving to another node if that fails."""
         errors, first = [], self.tunnel_origin
         for name in list(dict.fromkeys([first, *self._origins]))[:_MAX_ORIGINS]:

@@ -223,7 +223,7 @@ class Channel(paramiko.Channel):
                 sent_bytes = self.send(data[offset : offset + _READ_CHUNK_BYTES])
             except TimeoutError:
                 raise
-            except (OSError, TransportError):
+            except OSError, TransportError:
                 return False
             if not sent_bytes:
                 return False

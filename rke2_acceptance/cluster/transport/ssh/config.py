@@ -19,7 +19,7 @@ from contextlib import suppress
 from dataclasses import replace
 from functools import cached_property
 from pathlib import Path
-from typing import TYPE_CHECKING, Final, TypeAlias
+from typing import TYPE_CHECKING, Final
 
 from rke2_acceptance.cluster.queries.findings import Diagnose, Fix
 from rke2_acceptance.cluster.transport.errors import TransportError, to_printable_line
@@ -33,7 +33,7 @@ from rke2_acceptance.cluster.transport.ssh.peer import KeySettings, Peer
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Mapping
 
-Options: TypeAlias = dict[str, list[str]]
+type Options = dict[str, list[str]]
 """The values that `ssh -G` prints, by the lower-case name of the option."""
 
 _PARALLEL_LOOKUPS: Final = 8

@@ -6,7 +6,7 @@ import contextlib
 import threading
 import time
 from concurrent.futures import Future, wait
-from typing import TYPE_CHECKING, TypeVar
+from typing import TYPE_CHECKING
 
 from rke2_acceptance.cluster.queries.finding_codes import FindingCode
 from rke2_acceptance.cluster.transport.errors import (
@@ -25,7 +25,6 @@ if TYPE_CHECKING:
     from rke2_acceptance.cluster.transport.ssh.connection import SshConnection
     from rke2_acceptance.cluster.transport.ssh.peer import Peer
 
-T = TypeVar("T")
 _MAX_ATTEMPTS = 2
 _NEVER = float("-inf")
 
@@ -92,7 +91,9 @@ class HostConnector:
         if connection := self.current_connection:
             connection.peer = peer
 
-    def call_with_reconnect(self, deadline: Deadline, operation: Callable[[SshConnection], T]) -> T:
+    def call_with_reconnect[T](
+        self, deadline: Deadline, operation: Callable[[SshConnection], T]
+    ) -> T:
         """Call `operation` with the connection, and retry once if that was lost."""
         connection = self.get_connection(deadline)
         with contextlib.suppress(ConnectionLostError):

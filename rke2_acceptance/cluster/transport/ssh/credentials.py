@@ -13,7 +13,7 @@ import threading
 from contextlib import suppress
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import TYPE_CHECKING, Any
 
 import paramiko
 from cryptography.exceptions import UnsupportedAlgorithm
@@ -57,8 +57,6 @@ _OPENSSH_KEY_PATTERN = re.compile(rb"-----BEGIN OPENSSH PRIVATE KEY-----(.*?)---
 
 # Adding a key with `ssh-add -c` makes the agent wait for a human.
 _AGENT_SIGN_TIMEOUT_SECONDS = 60.0
-
-T = TypeVar("T")
 
 
 def _read_private_key_file(path: Path, setting: str) -> bytes:
@@ -128,7 +126,7 @@ def _find_public_key(path: Path, data: bytes) -> bytes | None:
         return base64.b64decode(
             small_file.read_small_file(path.with_name(f"{path.name}.pub")).data.split()[1]
         )
-    except (small_file.UnreadableFileError, IndexError, ValueError):
+    except small_file.UnreadableFileError, IndexError, ValueError:
         return None
 
 
@@ -228,7 +226,7 @@ class SshCredentials:
         """Return the keys for the host in the order in which to offer them."""
         return self._load_once(peer.keys, lambda: self._find_identities(peer))
 
-    def _load_once(self, key: Hashable, load: Callable[[], T]) -> T:
+    def _load_once[T](self, key: Hashable, load: Callable[[], T]) -> T:
         """Return the cached value. Errors are cached too, so that nobody is prompted twice."""
         with self._lock:
             if key not in self._cache:

@@ -266,7 +266,7 @@ def _has_trusted_certificate(known_hosts: KnownHosts, peer: Peer, key: paramiko.
         if not isinstance(certificate, SSHCertificate):
             return False
         certificate.verify_cert_signature()
-    except (ValueError, InvalidSignature, UnsupportedAlgorithm):
+    except ValueError, InvalidSignature, UnsupportedAlgorithm:
         return False
     signer = b64decode(
         certificate.signature_key().public_bytes(Encoding.OpenSSH, PublicFormat.OpenSSH).split()[1]

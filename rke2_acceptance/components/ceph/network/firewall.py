@@ -534,7 +534,8 @@ class _WanRuleAnalyzer(NamedTuple):
             return self._classify_comparison(expression, list(self.table.expand_values(operand)))
         elements = self.table.expand_tuples(operand, len(parts)) or [[None] * len(parts)]
         return max(
-            map(self._classify_comparison, parts, zip(*elements, strict=True)), default=_WanOnly.NO
+            map(self._classify_comparison, parts, zip(*elements, strict=True), strict=False),
+            default=_WanOnly.NO,
         )
 
     def _classify_comparison(self, expression: Any, values: Sequence[Any]) -> _WanOnly:

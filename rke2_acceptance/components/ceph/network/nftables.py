@@ -10,7 +10,7 @@ from contextlib import suppress
 from enum import IntEnum, auto
 from functools import partial
 from ipaddress import IPv4Address, IPv4Network, collapse_addresses, summarize_address_range
-from typing import TYPE_CHECKING, Any, Final, NamedTuple, TypeAlias
+from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from rke2_acceptance.cluster.queries.findings import Diagnose
 from rke2_acceptance.cluster.queries.json_models import JsonModel, as_json, convert_json
@@ -22,7 +22,7 @@ from rke2_acceptance.components.ceph.inventory_keys import require_gateway
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-Rule: TypeAlias = tuple[dict[str, Any], ...]
+type Rule = tuple[dict[str, Any], ...]
 """The statements of a rule in nft's JSON format (`match`, `accept`, `jump`, …)."""
 
 _NON_TCP_PROTOCOLS: Final = {"ip6", "udp", "icmp", "icmpv6", "sctp", "dccp"}
@@ -240,7 +240,8 @@ def _match_concatenation(
         return MatchResult.UNKNOWN
     match_part = partial(match_field, packet=packet, table=table)
     best = max(
-        (min(map(match_part, parts, element)) for element in elements), default=MatchResult.NONE
+        (min(map(match_part, parts, element, strict=False)) for element in elements),
+        default=MatchResult.NONE,
     )
     # Several elements that each match some packets may together match all of them.
     return MatchResult.UNKNOWN if best is MatchResult.SOME else best

@@ -23,7 +23,7 @@ _MAX_NAMES: Final = 5
 
 def check_nodes(
     nodes: Iterable[Node],
-    check: Callable[[Node], Generator[Any, Any, None]],
+    check: Callable[[Node], Generator[Any, Any]],
     is_unknown_accepted: Callable[[str, Finding], bool] = lambda _name, _finding: False,
 ) -> Query[Findings]:
     """Run a check on the nodes concurrently, and report each problem once with all its nodes.

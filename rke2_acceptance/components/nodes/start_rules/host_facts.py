@@ -9,7 +9,7 @@ from fnmatch import fnmatchcase
 from functools import cached_property
 from ipaddress import IPv4Interface, IPv6Interface, ip_interface
 from pathlib import PurePosixPath
-from typing import TYPE_CHECKING, Final, NamedTuple, TypeAlias
+from typing import TYPE_CHECKING, Final, NamedTuple
 
 from rke2_acceptance.cluster.queries.host.iproute import Route, parse_links, parse_routes
 from rke2_acceptance.cluster.queries.host.units import Unit, get_rke2_unit_name, parse_unit
@@ -25,7 +25,7 @@ if TYPE_CHECKING:
 
     from rke2_acceptance.cluster.inventory.cluster import Node
 
-Addresses: TypeAlias = dict[IPv4Interface | IPv6Interface, str]
+type Addresses = dict[IPv4Interface | IPv6Interface, str]
 """The device of each of a host's addresses."""
 CGROUP_CONTROLLERS: Final = "/sys/fs/cgroup/cgroup.controllers"
 APPARMOR_SWITCH: Final = "/sys/module/apparmor/parameters/enabled"

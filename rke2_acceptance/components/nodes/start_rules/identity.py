@@ -57,7 +57,7 @@ def check_identity(
     registered: RegisteredNode | None,
     *,
     will_reboot: bool = False,
-) -> Generator[Any, Any, None]:
+) -> Generator[Any, Any]:
     """Yield a finding for each change after which the node would not be the same one."""
     yield from _check_settings(node, startup, running)
     current_name, stored_name, interfaces, routes = yield [

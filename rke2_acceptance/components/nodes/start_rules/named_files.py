@@ -84,7 +84,7 @@ _DEFAULT_ADMISSION_CONFIG: Final = "/etc/rancher/rke2/rke2-pss.yaml"
 
 def check_named_files(
     ctx: Context, node: Node, startup: StartupSettings, *, is_first_start: bool = False
-) -> Generator[Any, Any, None]:
+) -> Generator[Any, Any]:
     """Yield a finding for each file that the start needs and that is missing or invalid."""
     unit = startup.unit
     sources = dict.fromkeys(

@@ -45,7 +45,7 @@ def check_node_password(
     *,
     is_resumed: bool = False,
     read_api: Callable[[KubeGet], KubeGet | Query[Result]] = lambda request: request,
-) -> Generator[Any, Any, None]:
+) -> Generator[Any, Any]:
     """Yield a finding if the servers would not give the node's name back to it.
 
     `read_api` can replace the request for the Secret with a query that reads it in another way.

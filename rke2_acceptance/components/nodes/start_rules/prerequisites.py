@@ -27,7 +27,7 @@ if TYPE_CHECKING:
 
 def check_node_prerequisites(
     ctx: Context, node: Node, *, will_reboot: bool = False, allows_guard: bool = False
-) -> Generator[Any, Any, None]:
+) -> Generator[Any, Any]:
     """Yield a finding for everything that the node's settings need and that the node lacks."""
     startup: StartupSettings = yield ctx.query(Startup).settings.subquery(node)
     unit = get_rke2_unit_name(node)
@@ -52,7 +52,7 @@ def check_settings_needs(
     *,
     will_reboot: bool = False,
     is_first_start: bool = False,
-) -> Generator[Any, Any, None]:
+) -> Generator[Any, Any]:
     """Yield a finding for each missing file, kernel parameter or user that the settings need."""
     settings = startup.values
     yield from check_named_files(ctx, node, startup, is_first_start=is_first_start)
@@ -63,7 +63,7 @@ def check_settings_needs(
         yield from _check_etcd_account(ctx, node, profile)
 
 
-def _check_etcd_account(ctx: Context, node: Node, profile: str) -> Generator[Any, Any, None]:
+def _check_etcd_account(ctx: Context, node: Node, profile: str) -> Generator[Any, Any]:
     """Yield a finding unless the user and the group `etcd` exist."""
     results = yield [
         ctx.query(Observer).command_on(node.name, f"getent {database} etcd")

@@ -38,9 +38,7 @@ _MAIN_FILE_LINK: Final = "/etc/sysctl.d/99-sysctl.conf"
 _ADVISED_FILE: Final = "/etc/sysctl.d/60-rke2-cis.conf"
 
 
-def check_kernel_parameters(
-    ctx: Context, node: Node, *, will_reboot: bool
-) -> Generator[Any, Any, None]:
+def check_kernel_parameters(ctx: Context, node: Node, *, will_reboot: bool) -> Generator[Any, Any]:
     """Yield a finding for each protected kernel parameter that is wrong now or after a boot."""
     paths = {name: f"/proc/sys/{name.replace('.', '/')}" for name in _KERNEL_PARAMETERS}
     values, files = yield (

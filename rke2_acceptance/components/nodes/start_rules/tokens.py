@@ -55,7 +55,7 @@ def read_cluster_tokens(ctx: Context, nodes: Sequence[Node]) -> Query[ClusterTok
 
 def check_node_token(
     ctx: Context, cluster_tokens: ClusterTokens, node: Node
-) -> Generator[Any, Any, None]:
+) -> Generator[Any, Any]:
     """Yield a finding if the cluster would reject the node at its next start."""
     tokens = ctx.query(Tokens)
     agent_tokens = cluster_tokens.agent_tokens

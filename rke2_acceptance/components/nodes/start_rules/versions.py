@@ -38,7 +38,7 @@ def check_version_accepts_node(
     version: Rke2Version | None,
     *,
     has_api: bool = True,
-) -> Generator[Any, Any, None]:
+) -> Generator[Any, Any]:
     """Yield a finding if this version refuses one of the node's settings, or its cgroups.
 
     If the version is not known, whatever some release refuses is a warning.
@@ -86,7 +86,7 @@ def check_cgroup_v1_allowed(
     version: Rke2Version | None,
     *,
     has_api: bool = True,
-) -> Generator[Any, Any, None]:
+) -> Generator[Any, Any]:
     """Yield a finding unless the kubelet of a node with cgroup v1 is told to accept that."""
     refused = load_releases().cgroup_v1_refused
     if version and not refused.applies_to(version):

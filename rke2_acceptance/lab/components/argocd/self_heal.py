@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from functools import partial
-from typing import TYPE_CHECKING, TypeAlias
+from typing import TYPE_CHECKING
 
 from rke2_acceptance.lab.api.objects import KubeObject, copy_json, format_timestamp, get_object_key
 from rke2_acceptance.lab.cluster.work_queue import schedule_action
@@ -12,7 +12,7 @@ from rke2_acceptance.lab.components.argocd import full_sync, git, gitops
 if TYPE_CHECKING:
     from rke2_acceptance.lab.model.world import World
 
-_Key: TypeAlias = tuple[str, str, str]
+type _Key = tuple[str, str, str]
 
 
 def start_drift_detection(world: World) -> None:

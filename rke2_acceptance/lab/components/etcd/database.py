@@ -7,9 +7,8 @@ import hashlib
 import struct
 from collections.abc import Iterator, Mapping, Sequence
 from itertools import count
-from typing import TypeAlias
 
-Entries: TypeAlias = Sequence[tuple[bytes, bytes]]
+type Entries = Sequence[tuple[bytes, bytes]]
 
 PAGE_BYTES = 4096
 _PAGE_HEADER = struct.Struct("<QHHI")

@@ -14,7 +14,7 @@ class AppliedState:
 
     index: int
     objects: list[KubeObject]
-    members: list["EtcdMember"]
+    members: list[EtcdMember]
     alarm: str | None
 
 

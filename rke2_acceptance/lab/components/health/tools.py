@@ -107,7 +107,7 @@ async def openssl(call: Invocation) -> int:
         path = call.arguments[4:]
         text = call.files.read(path[0], call.user) if path else await call.streams.stdin.read()
         expiry = x509.load_pem_x509_certificate(text).not_valid_after_utc
-    except (FileError, ValueError):
+    except FileError, ValueError:
         return call.fail("Unable to load certificate")
     call.write(f"notAfter={expiry:%b %e %H:%M:%S %Y} GMT\n" if call.arguments[1:] else text)
     return 0

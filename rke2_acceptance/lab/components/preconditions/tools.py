@@ -132,7 +132,9 @@ def _list_commits(world: World, repository: GitRepository, revision: str) -> lis
     if not (newest := repository.resolve_revision(revision)):
         raise UsageError(f"fatal: bad revision '{revision}'", _FATAL_EXIT_CODE)
     history = checkouts.build_infrastructure_history(world.layout)
-    commits = map(_Commit, history.commits, history.commit_times, history.files_by_commit)
+    commits = map(
+        _Commit, history.commits, history.commit_times, history.files_by_commit, strict=True
+    )
     return [commit for commit in commits if commit.id in repository.list_ancestors(newest)]
 
 

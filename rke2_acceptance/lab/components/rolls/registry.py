@@ -6,7 +6,7 @@ A module that uses them must be imported by a component's `*faults.py`, so that 
 from collections import defaultdict
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
-from typing import Any, TypeAlias, TypeVar
+from typing import Any
 
 from rke2_acceptance.lab.components.rolls.history import Action
 from rke2_acceptance.lab.model.host import Host
@@ -24,13 +24,11 @@ class StepRequest:
     authorized: bool = False
 
 
-HostFunction: TypeAlias = Callable[[World, Host], None]
-NodeChange: TypeAlias = Callable[[World, Host, Roll], Awaitable[None]]
-StepHook: TypeAlias = Callable[[World, Roll, StepRequest], Awaitable[None]]
-Replay: TypeAlias = Callable[[World, Action], None]
-ControlLine: TypeAlias = Callable[[World, dict[str, Any]], Awaitable[None]]
-_Key = TypeVar("_Key")
-_Function = TypeVar("_Function")
+type HostFunction = Callable[[World, Host], None]
+type NodeChange = Callable[[World, Host, Roll], Awaitable[None]]
+type StepHook = Callable[[World, Roll, StepRequest], Awaitable[None]]
+type Replay = Callable[[World, Action], None]
+type ControlLine = Callable[[World, dict[str, Any]], Awaitable[None]]
 
 NODE_CHANGES: dict[RollKind, list[NodeChange]] = defaultdict(list)
 PREPARATIONS: dict[RollKind, list[NodeChange]] = defaultdict(list)
@@ -41,10 +39,12 @@ STARTING_HOOKS: list[HostFunction] = []
 RESTART_HOOKS: list[HostFunction] = []
 
 
-def _register(table: dict[_Key, list[_Function]], key: _Key) -> Callable[[_Function], _Function]:
+def _register[Key, Function](
+    table: dict[Key, list[Function]], key: Key
+) -> Callable[[Function], Function]:
     """Return a decorator that adds its function to the table."""
 
-    def register(function: _Function) -> _Function:
+    def register(function: Function) -> Function:
         table[key].append(function)
         return function
 

@@ -112,7 +112,7 @@ class ObjectExaminer:
             if (unread or recurring) and not chain:
                 chain = [Step(finding.where or visited[0].name, has_failed=False)]
             return self._describe(finding, chain, unread, recurring) if chain else None
-        except (InconclusiveError, ParseError):
+        except InconclusiveError, ParseError:
             # The checks themselves report that the API does not answer.
             return None
         except Exception as error:
@@ -139,7 +139,7 @@ class ObjectExaminer:
         if subject not in self._steps:
             try:
                 self._steps[subject] = _examine_subject(self.reader, subject)
-            except (InconclusiveError, ParseError):
+            except InconclusiveError, ParseError:
                 self._steps[subject] = None
             if self.reader.usage.is_exhausted:
                 self._incomplete.add(subject)

@@ -397,7 +397,7 @@ def _list_other_servers(ctx: Context, node: Node) -> list[Node]:
     return [server for server in servers if server != node and not server.unreachable_reason]
 
 
-def _check_identity(ctx: Context, node: Node, state: NodeState) -> Generator[Any, Any, None]:
+def _check_identity(ctx: Context, node: Node, state: NodeState) -> Generator[Any, Any]:
     """Yield a finding if the host's name or address is not that of its Node."""
     if ctx.cluster.is_partial:
         return  # The node is named after its SSH alias.
@@ -408,7 +408,7 @@ def _check_identity(ctx: Context, node: Node, state: NodeState) -> Generator[Any
     yield from identity.check_identity(ctx, node, startup, running, registered)
 
 
-def _check_settings(ctx: Context, node: Node, state: NodeState) -> Generator[Any, Any, None]:
+def _check_settings(ctx: Context, node: Node, state: NodeState) -> Generator[Any, Any]:
     """Yield a finding for each setting that is invalid, or does not fit the other servers."""
     read_settings = ctx.query(Startup).settings.subquery
     try:
@@ -436,7 +436,7 @@ def _check_settings(ctx: Context, node: Node, state: NodeState) -> Generator[Any
     yield from check_shared_settings(node, startup, ServerSettings(on_disk, running))
 
 
-def _check_token(ctx: Context, node: Node) -> Generator[Any, Any, None]:
+def _check_token(ctx: Context, node: Node) -> Generator[Any, Any]:
     """Yield a finding if the node's token is not the cluster's."""
     cluster_tokens = yield tokens.read_cluster_tokens(ctx, [node])
     yield from tokens.check_node_token(ctx, cluster_tokens, node)
@@ -462,7 +462,7 @@ def _probe_ports(ctx: Context, node: Node) -> Query[dict[str, TcpResult]]:
     return (yield from ctx.query(Ports).probe.subquery(node.name, unique, timeout))
 
 
-def _check_etcd_member(ctx: Context, node: Node) -> Generator[Any, Any, None]:
+def _check_etcd_member(ctx: Context, node: Node) -> Generator[Any, Any]:
     """Yield a finding if the node's etcd member has an address that its host does not have."""
     listing, addresses = yield (
         query_peers_member_list(ctx, node),

@@ -41,7 +41,7 @@ if TYPE_CHECKING:
 
     from rke2_acceptance.cluster.inventory.cluster import Cluster
     from rke2_acceptance.cluster.queries.context import Context
-    from rke2_acceptance.cluster.queries.kube.model import ObjectT, Reference
+    from rke2_acceptance.cluster.queries.kube.model import Object, Reference
     from rke2_acceptance.cluster.queries.kube.pod_model import ContainerStatus
     from rke2_acceptance.cluster.queries.kube.pods import PodSummary
     from rke2_acceptance.cluster.queries.prefetch import BatchClient
@@ -152,7 +152,7 @@ class ObjectReader:
         """Return the Node objects by name."""
         return {node.name: node for node in self.list_objects(RegisteredNode)}
 
-    def list_objects(self, *kinds: type[ObjectT]) -> list[ObjectT]:
+    def list_objects[ObjectT: Object](self, *kinds: type[ObjectT]) -> list[ObjectT]:
         """Return all objects of these kinds, or raise `InconclusiveError`."""
         items: list[ObjectT] = []
         for kind in kinds:
@@ -169,7 +169,7 @@ class ObjectReader:
         yield
         self._failed_lists.remove(kind)
 
-    def find_object(self, name: str, *kinds: type[ObjectT]) -> ObjectT | None:
+    def find_object[ObjectT: Object](self, name: str, *kinds: type[ObjectT]) -> ObjectT | None:
         """Return the object with this `namespace/name`, if one of these kinds has it."""
         return next((item for item in self.list_objects(*kinds) if str(item) == name), None)
 
@@ -332,7 +332,7 @@ class ObjectReader:
         try:
             output = require_success(result).stdout
             entries = parse_pod_log(output.decode(errors="replace"))
-        except (InconclusiveError, ParseError):
+        except InconclusiveError, ParseError:
             raise InconclusiveError(f"{reason}, and its file there could not be read") from None
         # In a line that was cut, a secret might not be recognized.
         complete = entries[1:] if len(output) >= MAX_LOG_BYTES else entries

@@ -44,7 +44,7 @@ def measure_preconditions(reader: ObjectReader, pod: PodSummary, step: Step) -> 
         # The preconditions of a repair for etcd are measured only when its node is examined.
         measurable = measurements.keys() & cause.disruptive.requires
         return {required for required in measurable if measurements[required]()}
-    except (InconclusiveError, ParseError):
+    except InconclusiveError, ParseError:
         return set()
 
 

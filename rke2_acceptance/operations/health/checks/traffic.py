@@ -30,7 +30,7 @@ from rke2_acceptance.operations.health.api_findings import (
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator, Mapping
 
-    from rke2_acceptance.cluster.queries.kube.model import Object, ObjectT, Status
+    from rke2_acceptance.cluster.queries.kube.model import Object, Status
     from rke2_acceptance.cluster.queries.kube.workloads import Workload
     from rke2_acceptance.operations.health.context import HealthContext
 
@@ -235,14 +235,18 @@ def _list_unmet_conditions(ctx: HealthContext, status: Status) -> list[str]:
     ]
 
 
-def _get_if_installed(ctx: HealthContext, kind: type[ObjectT]) -> list[ObjectT] | None:
+def _get_if_installed[ObjectT: Object](
+    ctx: HealthContext, kind: type[ObjectT]
+) -> list[ObjectT] | None:
     """Return what `_get_if_permitted` does, or an empty list if the API does not serve the kind."""
     if is_kind_absent(ctx, get_first_page(ctx, kind.path)):
         return []
     return _get_if_permitted(ctx, kind)
 
 
-def _get_if_permitted(ctx: HealthContext, kind: type[ObjectT]) -> list[ObjectT] | None:
+def _get_if_permitted[ObjectT: Object](
+    ctx: HealthContext, kind: type[ObjectT]
+) -> list[ObjectT] | None:
     """Return the objects of a kind, or None if the user may not list them."""
     _, _, group, _, plural = kind.path.split("/")
     if leave_out_if_forbidden(ctx, get_first_page(ctx, kind.path), plural, f"{plural}.{group}"):
@@ -250,7 +254,9 @@ def _get_if_permitted(ctx: HealthContext, kind: type[ObjectT]) -> list[ObjectT] 
     return get_objects(ctx, kind)
 
 
-def _select_settled(ctx: HealthContext, objects: Iterable[ObjectT]) -> list[ObjectT]:
+def _select_settled[ObjectT: Object](
+    ctx: HealthContext, objects: Iterable[ObjectT]
+) -> list[ObjectT]:
     """Return the objects that are neither new nor being deleted.
 
     A recent write is no excuse, because a controller may keep rewriting a broken object.

@@ -50,7 +50,7 @@ def check_target_settings(roll: RollContext) -> Query[Findings]:
     return describe_disruption(roll).check_each_node(partial(_check_node, roll))
 
 
-def _check_node(roll: RollContext, node: Node) -> Generator[Any, Any, None]:
+def _check_node(roll: RollContext, node: Node) -> Generator[Any, Any]:
     """Yield the requests and the findings for one node."""
     startup, missing, listing = yield (
         roll.query(Startup).settings.subquery(node),
@@ -89,7 +89,7 @@ def _check_images(
         )
 
 
-def _check_ingress_archive(roll: RollContext, archives: list[str]) -> Generator[Any, Any, None]:
+def _check_ingress_archive(roll: RollContext, archives: list[str]) -> Generator[Any, Any]:
     """Yield a warning if the cluster runs ingress-nginx, which has left the main archive."""
     if any(name.startswith(_NGINX_ARCHIVE) for name in archives):
         return

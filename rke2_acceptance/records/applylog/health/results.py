@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import json
-from typing import TYPE_CHECKING, Any, Final, TypedDict, TypeVar
+from typing import TYPE_CHECKING, Any, Final, TypedDict
 
 import msgspec
 
@@ -19,7 +19,7 @@ from rke2_acceptance.cluster.queries.findings import (
     MixedHint,
     Urgency,
 )
-from rke2_acceptance.cluster.queries.subjects import Subject  # noqa: TC001 - msgspec needs it
+from rke2_acceptance.cluster.queries.subjects import Subject
 from rke2_acceptance.common.findings.verdicts import Verdict
 from rke2_acceptance.records.applylog.legacy_text import infer_reason_code
 from rke2_acceptance.records.applylog.record import dict_or_empty, list_or_empty
@@ -30,7 +30,6 @@ if TYPE_CHECKING:
 
     from rke2_acceptance.records.applylog.record import GateRecord
 
-T = TypeVar("T")
 
 RESULTS: Final = "results"
 """The key in a check's `facts` that holds its findings."""
@@ -165,7 +164,7 @@ def get_measurements(record: GateRecord) -> list[Measurement]:
     return _decode(record.facts.get(VALUES), Measurement)
 
 
-def _decode(rows: Any, kind: type[T]) -> list[T]:
+def _decode[T](rows: Any, kind: type[T]) -> list[T]:
     """Convert the rows that have the expected form; a log may come from another release."""
     decoded = []
     for row in list_or_empty(rows):

@@ -38,5 +38,5 @@ def _is_path(value: str) -> bool:
         # A key in base64 can start with a slash too, but not with the name of a directory.
         path = Path(value)
         return path.exists() or (path.is_absolute() and Path(*path.parts[:2]).exists())
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return False

@@ -81,7 +81,7 @@ def _load_literals() -> str:
     for path in list_source_files():
         try:
             strings.update(_read_strings(path))
-        except (OSError, SyntaxError, ValueError):
+        except OSError, SyntaxError, ValueError:
             # A broken file only means that more is redacted. pytest reports the file itself.
             continue
     return "\0".join(strings) + "\0"

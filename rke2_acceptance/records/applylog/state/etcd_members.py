@@ -33,7 +33,7 @@ class _Member:
     renamed_at: datetime | None = None
     may_be_restored: bool = False
 
-    def is_replaced_by(self, successor: "_Member") -> bool:
+    def is_replaced_by(self, successor: _Member) -> bool:
         """Return whether the successor's Node was created since this member was last seen."""
         created_at = successor.node_created_at
         if created_at is None or self.may_be_restored:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 from datetime import timedelta
-from typing import TYPE_CHECKING, Final, TypeAlias
+from typing import TYPE_CHECKING, Final
 
 from rke2_acceptance.cluster.queries.finding_catalog import list_shown_repair_steps
 from rke2_acceptance.cluster.queries.findings import Finding, Level
@@ -39,7 +39,7 @@ if TYPE_CHECKING:
     from rke2_acceptance.records.applylog.record import GateRecord
     from rke2_acceptance.records.applylog.state.log_state import LogState
 
-_Described: TypeAlias = "tuple[Problem, dict[str, list[str]]]"
+type _Described = tuple[Problem, dict[str, list[str]]]
 
 _MAX_NAMED_CHECKS: Final = 8
 _MAX_NODES_WITH_STEPS: Final = 5

@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING
 
 from rke2_acceptance.common.workstation.examples import UnknownExampleError, find_lab_inventory
 from rke2_acceptance.common.workstation.installation import find_project_root, get_reports_directory
+from rke2_acceptance.common.workstation.paths import may_exist
 from rke2_acceptance.procedures.gates import use_declarations
 from rke2_acceptance.procedures.gates.sources import read_declarations
 from rke2_acceptance.procedures.model.declarations import DeclarationError, Declarations
@@ -47,7 +48,7 @@ def _find_inventory(options: list[str]) -> Path | None:
     if given.inventory:
         return Path(given.inventory)
     default = find_project_root() / DEFAULT_INVENTORY
-    return default if default.exists() else None
+    return default if may_exist(default) else None
 
 
 def load_for_listing(cluster: Cluster | None, reports: str | None) -> None:

@@ -74,3 +74,9 @@ def test_status_gives_an_overview_without_mistyped_hosts(command, tmp_path):
     log.write_text(log.read_text().replace("health", "wealth"))
     status, output, _ = command(status_command)
     assert (status, "log is broken" in output) == (1, True)
+
+    # Permissions would not stop root, so a loop of links makes the directory unreachable.
+    log.parent.rename(tmp_path.with_name(f"{tmp_path.name}-moved"))
+    log.parent.symlink_to(log.parent)
+    status, output, _ = command(status_command)
+    assert (status, "unreadable" in output) == (1, True)

@@ -15,6 +15,7 @@ import msgspec
 
 from rke2_acceptance.cluster.queries.findings import Finding, Fix
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
+from rke2_acceptance.common.workstation.paths import may_exist
 from rke2_acceptance.records.applylog.errors import LedgerError
 from rke2_acceptance.records.applylog.private_directory import PrivateDirectory
 
@@ -227,7 +228,7 @@ class Workspace:
         """Return the attempt in a file, or None if there is no such file."""
         path = self.path / name
         try:
-            content = PrivateDirectory(self.path).read(name) if path.exists() else None
+            content = PrivateDirectory(self.path).read(name) if may_exist(path) else None
             return None if content is None else msgspec.json.decode(content, type=Attempt)
         except (OSError, LedgerError, msgspec.DecodeError) as error:
             hint = Fix("delete it and run `restore before` again, which adopts the nodes' attempt")

@@ -16,6 +16,7 @@ from rke2_acceptance.cluster.queries.findings import Finding, Hint
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.common.messages.text import sanitize
 from rke2_acceptance.common.workstation.installation import SUITE_DIR
+from rke2_acceptance.common.workstation.paths import may_exist
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
@@ -110,7 +111,7 @@ def _get_directory(path: Path) -> Path:
 
 def _read_sources(path: Path) -> Iterator[tuple[Path, bytes]]:
     """Yield each Python file that the path stands for, with its content."""
-    if not path.exists():
+    if not may_exist(path):
         raise _build_error(path, "does not exist on this workstation")
     if not path.is_dir() and path.suffix != ".py":
         raise _build_error(path, "is neither a Python file nor a directory")

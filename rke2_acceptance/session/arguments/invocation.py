@@ -14,6 +14,7 @@ from rke2_acceptance.common.workstation.installation import (
     SUITE_DIR,
     find_project_root,
 )
+from rke2_acceptance.common.workstation.paths import may_exist
 from rke2_acceptance.procedures.model.run_kinds import RUN_KINDS, list_shared_options
 from rke2_acceptance.session.arguments.note import NOTE_REQUEST
 from rke2_acceptance.session.rolls.options import ACTIONS, parse_marker
@@ -51,7 +52,7 @@ def find_inventory(config: pytest.Config) -> tuple[Path, str] | None:
     if exported := os.environ.get("RKE2_INVENTORY"):
         return Path(exported), "$RKE2_INVENTORY"
     for directory in (config.rootpath, config.invocation_params.dir, find_project_root()):
-        if (directory / DEFAULT_INVENTORY).exists():
+        if may_exist(directory / DEFAULT_INVENTORY):
             return directory / DEFAULT_INVENTORY, str(DEFAULT_INVENTORY)
     return None
 

@@ -83,6 +83,10 @@ class _LiteralRemover(ast.NodeTransformer):
         """Return an ellipsis in place of an f-string."""
         return ast.Constant(...)
 
+    def visit_TemplateStr(self, _node: ast.TemplateStr) -> ast.expr:
+        """Return an ellipsis in place of a t-string."""
+        return ast.Constant(...)
+
     def visit_Subscript(self, node: ast.Subscript) -> ast.expr:
         """Keep a key that is a single word, as in `volume['state']`."""
         node.value = self.visit(node.value)

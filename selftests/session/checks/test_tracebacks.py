@@ -34,6 +34,10 @@ def compare_login():
     assert log_in(text) + log_in(f"zebra in {text}") == 1
 
 
+def compare_template():
+    assert log_in(t"zebra in {log_in('zebra in a field')}") == 1
+
+
 def compare_entry():
     sessions = defaultdict(int)
     assert sessions["zebra as a key"] + sessions["open"] == 1
@@ -44,7 +48,9 @@ def recurse():
 
 
 @pytest.mark.parametrize("is_gate", [False, True])
-@pytest.mark.parametrize("helper", [look_up, require_login, compare_login, compare_entry, recurse])
+@pytest.mark.parametrize(
+    "helper", [look_up, require_login, compare_login, compare_template, compare_entry, recurse]
+)
 def test_a_message_has_each_location_but_no_literal_or_variable(helper, is_gate):
     with pytest.raises((KeyError, AssertionError, RecursionError)) as raised:
         helper()

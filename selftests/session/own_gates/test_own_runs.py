@@ -228,3 +228,18 @@ def test_a_drill_does_not_run_as_a_plain_test_without_a_cluster(repository):
     repository.write("@pytest.mark.drill\n" + GATE.format(""))
     ended = suite(cwd=repository.path)
     assert (ended.status, "no target" in ended.text) == (4, True), ended.text
+
+
+def test_a_drill_is_planned_although_only_a_type_checker_resolves_its_annotations(repository):
+    repository.write("""
+        from rke2_acceptance.api import CommandDrill, run_drill
+        phase("shop", "The shop")
+
+        @pytest.mark.drill
+        @gate("shop.1")
+        def test_drill(cluster: Unimported, drill_context, watch):
+            commands = {"fault_command": "touch /run/a", "undo_command": "rm -f /run/a"}
+            drill = CommandDrill(drill_context, cluster.nodes[-1], probe="true", **commands)
+            run_drill(drill, watch)
+    """)
+    assert "touch /run/a" in repository.run("--gate=shop.1", "--plan")

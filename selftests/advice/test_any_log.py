@@ -76,7 +76,7 @@ def test_a_restore_right_after_a_roll_meets_its_row(roll):
 
 
 @pytest.mark.thorough
-def test_an_acceptance_in_a_later_phase_does_not_block_the_restore_test():
+def test_an_accepted_sign_off_of_a_later_phase_does_not_block_the_restore_test():
     steps = [("wipe_and_rebuild",), ("withdraw", "F1.b"), ("accept_failure", "B.8")]
     assert find_violation("adopted", steps, compares_views=False) == ""
 

@@ -74,9 +74,10 @@ def list_restore_obstacles(gate: Gate, log: LogState, graph: TaskGraph) -> list[
     if not gate.needs_authorization or gate.phase is not find_restore_step(graph):
         return []
     accepted = {record.gate for record in log.current.records.values() if record.acceptance}
-    # A later gate could be repaired only after the restore test, for which it waits.
-    later = {other.id for other in graph.gates if other.phase.position > gate.phase.position}
-    return sorted(accepted.difference(graph.procedure.ids_acceptable_before_restore, later))
+    # A later sign-off measures nothing, and can be given only after the restore test.
+    later = (other for other in graph.gates if other.phase.position > gate.phase.position)
+    accepted -= {other.id for other in later if other.attested}
+    return sorted(accepted.difference(graph.procedure.ids_acceptable_before_restore))
 
 
 def get_plan_digest(facts: Mapping[str, JSON]) -> JSON:

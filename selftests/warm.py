@@ -18,6 +18,7 @@ import sys
 import tempfile
 import time
 import traceback
+import warnings
 from contextlib import redirect_stdout
 from importlib import import_module
 from pathlib import Path
@@ -105,7 +106,10 @@ def _fork(work, *streams):
 
     The streams become its stdin, stdout and stderr.
     """
-    if pid := os.fork():
+    # A run's other threads only wait, and the warning would be mistaken for the run's output.
+    with warnings.catch_warnings(action="ignore", category=DeprecationWarning):
+        pid = os.fork()
+    if pid:
         for fd in streams:
             os.close(fd)
         return pid

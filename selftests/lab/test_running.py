@@ -3,7 +3,6 @@
 import json
 import os
 import re
-import select
 import shlex
 import signal
 import stat
@@ -18,6 +17,7 @@ import pytest
 from rke2_acceptance.lab.child_process import LabProcess, LabProcessError
 from rke2_acceptance.lab.model.seed import Seed
 from rke2_acceptance.lab.server import parse_rtt_seconds
+from selftests.drills.clock import wait_until
 
 ROOT = Path(__file__).resolve().parents[2]
 _RUNNER = """
@@ -80,11 +80,19 @@ def test_sigint_is_ignored_and_sigterm_stops_the_lab(served):
 @pytest.mark.thorough
 def test_a_killed_runner_leaves_no_lab(tmp_path):
     runner = start(f"--reports={tmp_path}", program=("-c", _RUNNER))
-    watch = os.pidfd_open(read_reply(runner))
+    pid = read_reply(runner)
+    assert is_alive(pid)
     runner.kill()
     runner.communicate()
-    assert select.select([watch], [], [], 10)[0], "the lab outlived its runner"
-    os.close(watch)
+    wait_until(lambda: not is_alive(pid))
+
+
+def is_alive(pid):
+    """Return whether the process runs. An orphan may stay a zombie, which has no command line."""
+    try:
+        return bool(Path(f"/proc/{pid}/cmdline").read_bytes())
+    except OSError:
+        return False
 
 
 @pytest.mark.thorough

@@ -411,7 +411,9 @@ class SshServers:
                 line_editor=False,
                 password_auth=False,
                 kbdint_auth=False,
+                host="127.0.0.1",
                 gss_host=None,
+                max_sessions=None,  # `_HostSshServer` counts them, and refuses in OpenSSH's words.
                 login_timeout=120,
                 keepalive_interval=0,
             )

@@ -103,6 +103,10 @@ class SshHost:
             encoding=None,
             line_editor=False,
             login_timeout=FOREVER,
+            # One listener stands for many hosts, and each test sets the limits that it needs.
+            max_startups=None,
+            max_auth_tries=None,
+            max_sessions=None,
         )
 
     def _server(self):

@@ -1,6 +1,7 @@
 """Whatever was learned, a named secret never survives and the suite's own text never changes."""
 
 import ast
+import inspect
 import json
 import re
 import string
@@ -86,6 +87,11 @@ def strings_in(tree):
     documented = (ast.Module, ast.ClassDef, ast.FunctionDef)
     nodes = list(ast.walk(tree))
     docstrings = {id(node.body[0]) for node in nodes if isinstance(node, documented) and node.body}
+    docstring_values = {
+        id(node.body[0].value)
+        for node in nodes
+        if isinstance(node, documented) and ast.get_docstring(node)
+    }
     comments = {
         id(statement.value)
         for statement in nodes
@@ -93,7 +99,10 @@ def strings_in(tree):
     }
     for node in nodes:
         is_string = isinstance(node, ast.Constant) and isinstance(node.value, str)
-        if is_string and id(node) not in comments:
+        if id(node) in docstring_values:
+            # The compiler removes a docstring's indentation.
+            yield inspect.cleandoc(node.value)
+        elif is_string and id(node) not in comments:
             yield node.value
 
 

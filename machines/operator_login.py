@@ -7,7 +7,6 @@ import subprocess
 import sys
 import sysconfig
 import tempfile
-import venv
 from contextlib import contextmanager
 from dataclasses import dataclass
 from pathlib import Path
@@ -127,7 +126,9 @@ def _install_wheel(home: Path) -> None:
     """
     build = [sys.executable, "-m", "hatchling", "build", "--target=wheel", f"--directory={home}"]
     commands.run_command(build, cwd=dirs.PROJECT_ROOT, timeout=180.0)
-    venv.create(home / "venv", symlinks=True)
+    # pyenv links to the interpreter from root's home directory, which the operator cannot enter.
+    python = str(Path(sys.executable).resolve())
+    commands.run_command([python, "-m", "venv", "--without-pip", str(home / "venv")])
     (site_packages,) = home.glob("venv/lib/*/site-packages")
     # The link serves pip, and then makes way for the mount point.
     libraries = home / "libraries"

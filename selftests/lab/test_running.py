@@ -9,6 +9,7 @@ import stat
 import subprocess
 import sys
 import threading
+import time
 from itertools import takewhile
 from pathlib import Path
 
@@ -17,7 +18,6 @@ import pytest
 from rke2_acceptance.lab.child_process import LabProcess, LabProcessError
 from rke2_acceptance.lab.model.seed import Seed
 from rke2_acceptance.lab.server import parse_rtt_seconds
-from selftests.drills.clock import wait_until
 
 ROOT = Path(__file__).resolve().parents[2]
 _RUNNER = """
@@ -84,7 +84,10 @@ def test_a_killed_runner_leaves_no_lab(tmp_path):
     assert is_alive(pid)
     runner.kill()
     runner.communicate()
-    wait_until(lambda: not is_alive(pid))
+    deadline = time.monotonic() + 10
+    while is_alive(pid):
+        assert time.monotonic() < deadline, "the lab outlived its runner"
+        time.sleep(0.01)
 
 
 def is_alive(pid):

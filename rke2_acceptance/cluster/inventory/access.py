@@ -7,6 +7,7 @@ from ipaddress import IPv4Address, IPv6Address
 from pathlib import Path
 from typing import Final, Self
 
+# Users may pass the public unions to `isinstance`, which refuses a `type` alias.
 IpAddress = IPv4Address | IPv6Address
 HostAddress = IpAddress | str
 """An IP address or a DNS name."""

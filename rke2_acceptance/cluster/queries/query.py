@@ -249,7 +249,7 @@ def _send_round(client: Client, requests: Mapping[Request, bool]) -> Mapping[Req
     return (client.refresh if any(requests.values()) else client.send)(list(requests))
 
 
-class QueryMethod[ObserverT: "Observer", **P, T]:
+class QueryMethod[ObserverT: Observer, **P, T]:
     """The descriptor that the `@query` decorator creates from a method of an observer."""
 
     def __init__(self, method: Callable[Concatenate[ObserverT, P], Query[T]]) -> None:
@@ -286,7 +286,7 @@ Calling the method sends the requests, or takes their results from the batch of 
 
 
 @dataclass(frozen=True, slots=True)
-class BoundQueryMethod[ObserverT: "Observer", **P, T]:
+class BoundQueryMethod[ObserverT: Observer, **P, T]:
     """A query that is bound to an observer.
 
     Running it raises `InconclusiveError` if a required request fails or its result cannot be

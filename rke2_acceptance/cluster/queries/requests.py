@@ -197,6 +197,7 @@ class KubeExec(_Request):
     limit: float
 
 
+# Users may pass the public unions to `isinstance`, which refuses a `type` alias.
 KubeRequest = KubeGet | KubeChange | KubeExec
 Request = HostCommand | ApiGet | TcpProbe | KubeRequest
 

@@ -44,7 +44,7 @@ _KILLALL_COMMAND: Final = re.compile(
 )
 
 
-def adapt_request[RequestT: "Request"](cluster: Cluster, request: RequestT) -> RequestT:
+def adapt_request[RequestT: Request](cluster: Cluster, request: RequestT) -> RequestT:
     """Return the request as its host receives it. Only a `HostCommand` ever changes."""
     if not isinstance(request, HostCommand) or request.is_literal:
         return request

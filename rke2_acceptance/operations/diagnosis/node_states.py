@@ -26,7 +26,7 @@ if TYPE_CHECKING:
     from rke2_acceptance.cluster.queries.query import Query
 
 
-def ask_each[K: "Hashable", T](
+def ask_each[K: Hashable, T](
     ctx: Context, questions: Mapping[K, Callable[[], Query[T]]]
 ) -> dict[K, T | None]:
     """Run the queries in shared rounds. One that cannot tell gives None, and hides no other."""

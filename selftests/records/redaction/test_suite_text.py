@@ -86,8 +86,7 @@ def strings_in(tree):
     # A string that stands alone below an assignment is a comment, which Python discards.
     documented = (ast.Module, ast.ClassDef, ast.FunctionDef)
     nodes = list(ast.walk(tree))
-    docstrings = {id(node.body[0]) for node in nodes if isinstance(node, documented) and node.body}
-    docstring_values = {
+    docstrings = {
         id(node.body[0].value)
         for node in nodes
         if isinstance(node, documented) and ast.get_docstring(node)
@@ -95,11 +94,11 @@ def strings_in(tree):
     comments = {
         id(statement.value)
         for statement in nodes
-        if isinstance(statement, ast.Expr) and id(statement) not in docstrings
+        if isinstance(statement, ast.Expr) and id(statement.value) not in docstrings
     }
     for node in nodes:
         is_string = isinstance(node, ast.Constant) and isinstance(node.value, str)
-        if id(node) in docstring_values:
+        if id(node) in docstrings:
             # The compiler removes a docstring's indentation.
             yield inspect.cleandoc(node.value)
         elif is_string and id(node) not in comments:

@@ -158,6 +158,11 @@ def test_no_text_of_the_product_is_altered():
     assert [text for text in texts if redactor.redact_text(text) != text] == []
 
 
+@pytest.mark.thorough
+def test_every_text_of_a_data_file_counts_as_the_suites_own():
+    assert [text for text in data_texts() if not suite_text.is_suite_text(text)] == []
+
+
 def test_the_repair_for_a_rejected_node_password_names_the_secret():
     repair = load_known_lines().causes["node-password"].list_steps()[0]
     assert "Secret NAME.node-password.rke2 in" in Redactor().redact_text(repair)

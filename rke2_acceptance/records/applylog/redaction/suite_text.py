@@ -12,7 +12,10 @@ from importlib.machinery import SourceFileLoader
 from types import CodeType
 from typing import TYPE_CHECKING, Final
 
+import yaml
+
 from rke2_acceptance.common.workstation.installation import PACKAGE_DIR, SUITE_DIR
+from rke2_acceptance.common.workstation.yaml_loader import FastSafeLoader
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator
@@ -81,16 +84,17 @@ def _load_literals() -> str:
     for path in list_source_files():
         try:
             strings.update(_read_strings(path))
-        except OSError, SyntaxError, ValueError:
+        except OSError, SyntaxError, ValueError, yaml.YAMLError:
             # A broken file only means that more is redacted. pytest reports the file itself.
             continue
     return "\0".join(strings) + "\0"
 
 
 def _read_strings(path: Path) -> Iterable[str]:
-    """Return the strings of a module, or the text of a data file with its lines joined."""
+    """Return the strings of a module or of a data file."""
     if path.suffix == ".yaml":
-        return [" ".join(path.read_text("utf-8").split())]
+        tokens = yaml.scan(path.read_text("utf-8"), FastSafeLoader)
+        return [token.value for token in tokens if isinstance(token, yaml.ScalarToken)]
     return _extract_strings(SourceFileLoader(path.stem, str(path)).get_code(path.stem))
 
 

@@ -61,6 +61,7 @@ def test_status_gives_an_overview_without_mistyped_hosts(command, tmp_path):
     log_run(tmp_path, "typo-undiscovered", "health --ssh typo", status=1)
     assert command(status_command)[1].startswith("No cluster has been reached")
     log_run(tmp_path, "one", "health --ssh a")
+    (tmp_path / "lost+found").symlink_to(tmp_path / "lost+found")
     assert "--ssh=a" in command(status_command)[1]
 
     log_run(tmp_path, "two", "upgrade check --ssh b", status=1)

@@ -32,6 +32,8 @@ _CLUSTER_WIDE_PLACES: Final = frozenset({"cluster", "etcd", "VIP"})
 _API_OUTAGE_CODES: Final = frozenset({"H24.vip", "H35.vip", "H35.down"})
 _HOST_CHECKS: Final = frozenset({"H11", "H12"})
 """Disks, memory and clocks, whose faults a restart does not cure and may not survive."""
+_ETCD_OBSTACLE_CODES: Final = frozenset({"H10.stopped", "H11.disk", "H11.inodes", "H11.read-only"})
+"""A defragmentation writes a new file, and pauses a member that the quorum may need."""
 _UNREACHABLE_CODES: Final = frozenset({"H10.unreachable", "H34.unreachable"})
 
 
@@ -136,6 +138,8 @@ def _order_by_node(
             return True
         if Effect.STOPS_NODE in effects[id(problem)] and other.main.check in _HOST_CHECKS:
             return other is not problem
+        if Effect.CHANGES_ETCD_ITSELF in effects[id(problem)]:
+            return other.main.code in _ETCD_OBSTACLE_CODES and other is not problem
         # A mere risk, such as an old snapshot, makes no start harmful and must not delay it.
         is_broken = other.rank[1] != Urgency.AT_RISK
         return is_broken and starts[id(other)] < starts[id(problem)]

@@ -61,6 +61,33 @@ def test_one_card_has_the_steps_of_each_node_in_turn():
     assert card.rows["observed"] == ["the same on a2"]
 
 
+@pytest.mark.parametrize("worse", ["a1", "a2"])
+def test_a_merged_card_keeps_a_second_fault_with_its_node(worse):
+    def build(node):
+        units = ["rke2", "keepalived"] if node == worse else ["rke2"]
+        details = [f"{unit} is dead" for unit in units]
+        diagnose = [f"on {node}: status {unit}" for unit in units]
+        return build_expiry(node).copy_with(details=details, diagnose=diagnose)
+
+    findings = [build("a1"), build("a2")]
+    (card,) = cards_of(findings)
+    assert card.rows["observed"] == [
+        "rke2 is dead",
+        "the same on a2",
+        f"{worse}: keepalived is dead",
+    ]
+    assert card.rows["diagnose"] == [step for finding in findings for step in finding.diagnose]
+
+
+def test_what_two_checks_have_observed_is_shown_once():
+    findings = [
+        [build_start(code=code, where=node, cause=f"keepalived {node}") for node in ("a1", "a2")]
+        for code in ("H13.stopped", "H24.stopped")
+    ]
+    (card,) = cards_of(*findings)
+    assert card.rows["observed"] == ["the same on a2"]
+
+
 def test_the_steps_of_many_nodes_are_not_all_spelled_out():
     (card,) = cards_of([build_expiry(f"a{number}") for number in range(7)])
     assert card.rows["fix"][-3:] == ["on a4: start", "Then do the same on a5, a6.", "Last."]
@@ -81,6 +108,21 @@ def test_a_restart_waits_for_its_host_but_not_for_what_it_repairs():
     full = Finding("is full", code="H11.disk", where="rke-cp01", urgency=Urgency.AT_RISK)
     assert list_codes(restart, full) == ["H11.disk", "H1.expiry"]
     assert list_codes(restart, DEAD_API) == ["H1.expiry", "H35.not-ready"]
+
+
+@pytest.mark.parametrize(
+    ("code", "node", "is_first"),
+    [
+        ("H11.disk", "rke-cp01", True),
+        ("H10.stopped", "rke-cp01", True),
+        ("H11.disk", "rke-platform01", False),
+        ("H1.expiry", "rke-cp01", False),
+    ],
+)
+def test_a_defragmentation_waits_only_for_the_disks_and_members_of_etcd(code, node, is_first):
+    full = build_start(Effect.CHANGES_ETCD_ITSELF, "H7.nospace", urgency=Urgency.CLUSTER_DOWN)
+    other = Finding("is broken", code=code, where=node, urgency=Urgency.NODE_DOWN)
+    assert list_codes(full, other)[0] == (code if is_first else "H7.nospace")
 
 
 def run_health(tmp_path, faults, *arguments, **environment):

@@ -44,6 +44,7 @@ type _Described = tuple[Problem, dict[str, list[str]]]
 _MAX_NAMED_CHECKS: Final = 8
 _MAX_NODES_WITH_STEPS: Final = 5
 _NEW_PROBLEM_AGE: Final = timedelta(minutes=5)
+_MINUTE: Final = re.compile(r"\d{4}-\d\d-\d\d \d\d:\d\dZ")
 # Beside a more urgent finding about the same subject, these only confirm that it is down.
 _CONFIRMING_CODES: Final = {"H16.missing", "H16.not-ready", "H16.heartbeat", "H17.restarts"}
 
@@ -144,7 +145,8 @@ def _describe_problems(
                 [finding for member, _ in group for finding in member.findings],
                 [finding for member, _ in group for finding in member.symptoms],
             )
-            merged = _build_rows(problem, is_stored=is_stored)
+            mains = [member.main for member, _ in group]
+            merged = _build_rows(problem, is_stored=is_stored, peers=mains[1:])
             rows |= {label: merged[label] for label in ("observed", "effects")}
             # The agents' card need not repeat at length what the servers' card has shown.
             is_repeated = any(earlier.main.code == problem.main.code for earlier, _ in described)
@@ -177,16 +179,20 @@ def _get_merge_key(problem: Problem, rows: dict[str, list[str]]) -> tuple[object
 def _repeat_for_nodes(steps_by_node: dict[str, list[str]], max_nodes: int) -> list[str]:
     """Return the steps of one node after those of the other, and what they share only once."""
     (first, steps), *others = steps_by_node.items()
-    own = [index for index, step in enumerate(steps) if first in step]
-    if not own:
+    if not (end := _find_own_steps(first, steps).stop):
         return steps
-    start, end = own[0], own[-1] + 1
     lines = steps[:end]
-    for _, other_steps in others[: max_nodes - 1]:
-        lines += other_steps[start:end]
+    for node, other_steps in others[: max_nodes - 1]:
+        lines += other_steps[_find_own_steps(node, other_steps)]
     if remaining := list(steps_by_node)[max_nodes:]:
         lines.append(f"Then do the same on {format_first_names(remaining, 5)}.")
     return [*lines, *steps[end:]]
+
+
+def _find_own_steps(node: str, steps: Sequence[str]) -> slice:
+    """Return the range from the first step that names the node to the last."""
+    own = [index for index, step in enumerate(steps) if node in step]
+    return slice(own[0], own[-1] + 1) if own else slice(0)
 
 
 def _list_nodes_rolled_since(problem: Problem, record: GateRecord, log: LogState) -> list[str]:
@@ -238,8 +244,13 @@ def _select_checks(checks: Sequence[str]) -> list[str]:
     return ["-m", "health", *selection, *custom]
 
 
-def _build_rows(problem: Problem, *, is_stored: bool) -> dict[str, list[str]]:
-    """Return the lines that describe a health problem, grouped by their label."""
+def _build_rows(
+    problem: Problem, *, is_stored: bool, peers: Sequence[Finding] = ()
+) -> dict[str, list[str]]:
+    """Return the lines that describe a health problem, grouped by their label.
+
+    `peers` are the main findings of the other nodes on a merged card.
+    """
     main = problem.main
     everything = [*problem.findings, *problem.symptoms]
     others = [finding for finding in problem.findings[1:] if finding.level is not Level.UNKNOWN]
@@ -257,17 +268,35 @@ def _build_rows(problem: Problem, *, is_stored: bool) -> dict[str, list[str]]:
         names = format_first_names(unchecked, _MAX_NAMED_CHECKS)
         effects.append(f"{format_count(len(unchecked), 'check')} could not run completely: {names}")
     suspected = [line for line in main.details if line.startswith(SUSPECTED)]
-    # The kubelet's message about a crash loop never says why the container crashes.
-    details = [line for line in main.details if "CrashLoopBackOff back-off" not in line]
-    observed = _merge_equal_errors(line for line in details if line not in suspected)
+    shared, particular = _split_details([main, *peers])
     steps = list_stored_steps(main) if is_stored else list_shown_repair_steps(main)
     return {
-        "observed": [*observed, *_summarize(others, main)],
+        "observed": [*shared, *_summarize(others, main), *particular],
         "suspect": [line.removeprefix(SUSPECTED) for line in suspected],
         "effects": effects,
         "diagnose": [] if main.waived else list(main.diagnose),
         "fix": [] if main.waived else list(steps),
     }
+
+
+def _split_details(findings: Sequence[Finding]) -> tuple[list[str], list[str]]:
+    """Return the details that all findings share, and the others with their subjects in front."""
+    groups: dict[str, dict[str, str]] = {}
+    for finding in findings:
+        # The kubelet's message about a crash loop never says why the container crashes.
+        details = (line for line in finding.details if "CrashLoopBackOff back-off" not in line)
+        for line in _merge_equal_errors(line for line in details if not line.startswith(SUSPECTED)):
+            # The same event rarely happens in the same minute on two nodes.
+            key = _MINUTE.sub("", line) if findings[1:] else line
+            groups.setdefault(key, {}).setdefault(finding.where, line)
+    shared, particular = [], []
+    for lines in groups.values():
+        line, *_ = lines.values()
+        if len(lines) == len(findings):
+            shared.append(line)
+        else:
+            particular.append(f"{format_first_names(list(lines), 3)}: {line}")
+    return shared, particular
 
 
 def _merge_equal_errors(lines: Iterable[str]) -> list[str]:
@@ -284,7 +313,11 @@ def _summarize(findings: Iterable[Finding], main: Finding) -> list[str]:
     """Return one line for each message, with all the subjects that have it."""
     groups: dict[tuple[str, str], list[Finding]] = {}
     for finding in findings:
-        groups.setdefault(_get_kind(finding), []).append(finding)
+        if _get_kind(finding)[1] != _get_kind(main)[1]:
+            groups.setdefault(_get_kind(finding), []).append(finding)
+        # Another check may have made the very observation that is in the headline.
+        elif finding.where != main.where:
+            groups.setdefault(_get_kind(main), []).append(finding)
     # The headline has already given an object's long name.
     known_prefix = f"{main.where}: " if "/" in main.where else ""
     lines = []

@@ -1,15 +1,17 @@
 """Tests that stopping, killing and disconnecting have the same effects as on real machines."""
 
 import json
+from dataclasses import replace
 
 import pytest
 
+from rke2_acceptance.lab.build import build_world
 from rke2_acceptance.lab.model.actions import run_rke2_killall
 from rke2_acceptance.lab.model.layout import Layout
 from rke2_acceptance.lab.model.phase import Phase
 from rke2_acceptance.lab.model.world import KEEPALIVED_UNIT
 from selftests.lab.live_world import get_condition
-from selftests.lab.world import KUBECTL, ask, etcdctl, world_at
+from selftests.lab.world import KUBECTL, SEED, ask, etcdctl, world_at
 
 
 def vip_holders(world):
@@ -141,6 +143,17 @@ def test_a_hundred_nodes():
     assert len(result.out.splitlines()) == 100
     addresses = [machine.address for machine in Layout.from_node_count(100).machines]
     assert len(set(addresses)) == len(addresses) == 102
+
+
+def test_two_pods_that_draw_the_same_name_both_exist():
+    value = bytes.fromhex("724621df41017c042e5778de2b13bf4d0e2092f239029a62715db9f9140b484c")
+    seed = replace(SEED, value=value)
+    assert (
+        len({seed.derive_name_suffix(f"cilium rke-platform{n}", digits=5) for n in (13, 40)}) == 1
+    )
+    world = build_world(seed, Layout.from_node_count(43), Phase.G)
+    pods = world.objects.iterate("Pod")
+    assert sum(pod["metadata"]["labels"].get("k8s-app") == "cilium" for pod in pods) == 43
 
 
 def test_too_many_or_too_few_nodes():

@@ -288,10 +288,13 @@ class Workloads:
         owner = (
             ("ReplicaSet", f"{pod.name}-{template_hash}") if replicas else ("DaemonSet", pod.name)
         )
+        suffixes: set[str] = set()
         for index, host in enumerate(hosts[:replicas]):
-            suffix = self._seed.derive_name_suffix(
-                f"{pod.name} {index if replicas else host.name}", digits=5
-            )
+            key = f"{pod.name} {index if replicas else host.name}"
+            # If two pods drew the same name, one would replace the other.
+            while (suffix := self._seed.derive_name_suffix(key, digits=5)) in suffixes:
+                key += " again"
+            suffixes.add(suffix)
             yield self._schedule_on_host(pod, host, f"{owner[1]}-{suffix}", owner)
 
     def _schedule_on_host(

@@ -138,8 +138,9 @@ def _order_by_node(
             return True
         if Effect.STOPS_NODE in effects[id(problem)] and other.main.check in _HOST_CHECKS:
             return other is not problem
-        if Effect.CHANGES_ETCD_ITSELF in effects[id(problem)]:
-            return other.main.code in _ETCD_OBSTACLE_CODES and other is not problem
+        changes_etcd = Effect.CHANGES_ETCD_ITSELF in effects[id(problem)]
+        if changes_etcd and other.main.code in _ETCD_OBSTACLE_CODES:
+            return other is not problem
         # A mere risk, such as an old snapshot, makes no start harmful and must not delay it.
         is_broken = other.rank[1] != Urgency.AT_RISK
         return is_broken and starts[id(other)] < starts[id(problem)]

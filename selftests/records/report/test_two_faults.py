@@ -125,6 +125,12 @@ def test_a_defragmentation_waits_only_for_the_disks_and_members_of_etcd(code, no
     assert list_codes(full, other)[0] == (code if is_first else "H7.nospace")
 
 
+def test_a_start_that_also_changes_etcd_comes_after_the_other_faults_of_its_node():
+    steps = [Fix("Disarm it.", Effect.CHANGES_ETCD_ITSELF), Fix("Start it.", Effect.STARTS_RKE2)]
+    start = build_start().copy_with(fix=steps)
+    assert list_codes(start, DEAD_API) == ["H35.not-ready", "H24.stopped"]
+
+
 def run_health(tmp_path, faults, *arguments, **environment):
     scenario = tmp_path / "night.yaml"
     scenario.write_text(json.dumps({"name": "a night", "faults": faults}))

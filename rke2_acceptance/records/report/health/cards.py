@@ -312,18 +312,20 @@ def _merge_equal_errors(lines: Iterable[str]) -> list[str]:
 def _summarize(findings: Iterable[Finding], main: Finding) -> list[str]:
     """Return one line for each message, with all the subjects that have it."""
     groups: dict[tuple[str, str], list[Finding]] = {}
+    main_kind = _get_kind(main)
     for finding in findings:
-        if _get_kind(finding)[1] != _get_kind(main)[1]:
-            groups.setdefault(_get_kind(finding), []).append(finding)
+        code, message = _get_kind(finding)
+        if message != main_kind[1]:
+            groups.setdefault((code, message), []).append(finding)
         # Another check may have made the very observation that is in the headline.
         elif finding.where != main.where:
-            groups.setdefault(_get_kind(main), []).append(finding)
+            groups.setdefault(main_kind, []).append(finding)
     # The headline has already given an object's long name.
     known_prefix = f"{main.where}: " if "/" in main.where else ""
     lines = []
     for kind, group in groups.items():
         subjects = list(dict.fromkeys(finding.where for finding in group))
-        if kind == _get_kind(main):
+        if kind == main_kind:
             lines.append(f"the same on {format_first_names(subjects, 5)}")
         else:
             also = f" (also {format_first_names(subjects[1:], 3)})" if subjects[1:] else ""

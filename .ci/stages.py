@@ -19,7 +19,7 @@ from pathlib import Path
 CHECKS = Path("build/checks")
 MODIFIED = " with uncommitted changes"
 # A pass with other values of these variables has tested something else.
-SETTINGS = ("RKE2_LAB_VERSION", "RKE2_LAB_UNITS", "PYTEST_ADDOPTS")
+SETTINGS = ("RKE2_LAB_VERSION", "RKE2_LAB_RELEASE", "PYTEST_ADDOPTS")
 
 
 @dataclass

@@ -14,9 +14,9 @@ from machines import (
     lab,
     network,
     releases,
+    tarballs,
     tofu_verification,
     topology,
-    units,
 )
 from machines.build import build_layers, require_root
 from machines.console import print_line
@@ -30,6 +30,9 @@ def main(arguments: list[str] | None = None) -> int:
     """Run one command and return 0, or 1 after a lab error, or 130 when interrupted."""
     options = _build_parser().parse_args(arguments)
     try:
+        if options.run in {_handle_build, _handle_up, _handle_acceptance}:
+            # A wrong directory must not cost the lab that is running.
+            tarballs.list_tarballs()
         status: int = options.run(options)
     except LabError as error:
         sys.stderr.write(f"machines: {error}\n")
@@ -70,13 +73,6 @@ def _build_parser() -> argparse.ArgumentParser:
         help=f"run only this fault or stage ({', '.join(Stage)}); repeatable",
     )
     accept.add_argument("--keep", action="store_true", help="leave the lab running")
-    for command in (up, accept):
-        command.add_argument(
-            "--units",
-            metavar="DIRECTORY",
-            help="install this directory's rke2-server and rke2-agent units and .env files "
-            f"instead of the lab's own (default: ${units.DIRECTORY_VARIABLE})",
-        )
     plans = add("plans", "check the suite's verdicts on real OpenTofu plans; needs no lab")
     plans.add_argument("--record", action="store_true", help="write the selftests' recordings")
     shell = add("shell", "open a root shell in a machine")
@@ -100,7 +96,6 @@ def _handle_build(options: argparse.Namespace) -> int:
 
 def _handle_up(options: argparse.Namespace) -> int:
     """Start the lab at the runbook phase given by `--phase` or with real pods, and return 0."""
-    _select_units(options.units)
     with lab.lock_lab():
         lab.start_lab(topology.Phase.D if options.pods else options.phase, real_pods=options.pods)
     return 0
@@ -154,7 +149,6 @@ def _handle_undo(options: argparse.Namespace) -> int:
 
 def _handle_acceptance(options: argparse.Namespace) -> int:
     """Test the suite against the healthy and the faulty lab, and return the exit status."""
-    _select_units(options.units)
     if Stage.UPGRADE in options.fault:
         # The target of this stage is compiled from the sources of the runbook's version.
         os.environ[releases.VERSION_VARIABLE] = topology.RKE2_VERSION
@@ -200,13 +194,6 @@ def _handle_run(options: argparse.Namespace) -> int:
     """Replace this process with the given command, run in the workstation's network."""
     require_root()
     return _replace_process([*network.build_workstation_prefix(), *_parse_command(options.command)])
-
-
-def _select_units(directory: str | None) -> None:
-    """Make every start of the lab in this process use these units, and check them now."""
-    if directory is not None:
-        os.environ[units.DIRECTORY_VARIABLE] = directory
-    units.read_units()
 
 
 def _parse_command(arguments: list[str]) -> list[str]:

@@ -31,6 +31,7 @@ from machines import (
     preflight,
     ssh_discovery,
     suite,
+    tarballs,
     testinfra_comparison,
     tofu_verification,
     topology,
@@ -166,6 +167,10 @@ class AcceptanceRun:
         selected_faults = [fault for fault in faults.FAULTS if fault.name in selected]
         if lab.get_current_phase() in {None, topology.Phase.ZERO}:
             self._verify_preconditions()
+            if tarballs.is_real_rke2():
+                with self.counter.step("one server: every gate of phase B PASS, exit 0"):
+                    lab.start_lab(topology.Phase.B)
+                    self._require_all_pass("first-server", ("-m", "gate_b"))
         with self.counter.step("up"):
             lab.start_lab(topology.Phase.C)
         with self.counter.step(f"healthy lab: {EXPECTED_WHEN_HEALTHY}"):
@@ -256,6 +261,9 @@ class AcceptanceRun:
             health.require_health_passes(self._copy_reports("health"))
         with self.counter.step("drain and reboot of workers: every gate PASS, exit 0"):
             self._require_all_pass("workers-w", ("-m", "gate_w", AUTHORIZE_OPTION))
+        if tarballs.is_real_rke2():
+            print_line("left out  the saved plan for the gateway, which does not involve RKE2")
+            return
         with self.counter.step(
             "the saved plan for the gateway's Ceph NIC: PASS, its apply ATTESTED"
         ):

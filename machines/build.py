@@ -11,7 +11,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
 
-from machines import dirs, gobuild, image, layer, releases, topology, units
+from machines import dirs, gobuild, image, layer, releases, tarballs, topology, units
 from machines.commands import run_command
 from machines.console import print_line, progress_step
 from machines.errors import LabError
@@ -46,7 +46,7 @@ class Layers:
 
     @property
     def has_real_pods(self) -> bool:
-        """Return whether these are the layers of the lab with real pods."""
+        """Return whether these are layers with real pods, as those of a real RKE2 always are."""
         return self.container_runtime is not None
 
     @property
@@ -81,7 +81,7 @@ def build_layers(*, real_pods: bool = False) -> Layers:
     _require_tools()
     units_layer = units.build_units_layer()
     base = image.build_image()
-    if real_pods:
+    if real_pods or tarballs.is_real_rke2():
         runtime = programs.build_runtime_layer(base)
         layers = Layers(base, pods_layer.build_pods_layer(base, runtime), units_layer, runtime)
     else:

@@ -3,17 +3,19 @@
 from __future__ import annotations
 
 import json
+import secrets
 from typing import TYPE_CHECKING, Any, Final
 
-from machines import render, topology
+from machines import render, tarballs, topology
 from machines.console import progress_step
 from machines.container import Container
+from machines.pki import ClusterPki
+from machines.pods import real_rke2
 
 if TYPE_CHECKING:
     import subprocess
     from collections.abc import Sequence
 
-    from machines.pki import ClusterPki
     from machines.topology import Machine
 
 DATA_DIR: Final = "/var/lib/rancher/rke2"
@@ -35,34 +37,34 @@ _VIP_TIMEOUT_SECONDS: Final = 90.0
 
 
 def install_control_planes(
-    machines: Sequence[Machine],
-    pki: ClusterPki,
-    *,
-    token: str,
-    encryption_key: bytes,
-    real_pods: bool = False,
-) -> None:
-    """Install the first control plane, then the others in parallel.
+    machines: Sequence[Machine], token: str, *, real_pods: bool = False
+) -> ClusterPki | None:
+    """Install the first control plane, and then the others.
 
-    etcd admits the new members one at a time.
+    Returns:
+        The CAs that the lab has made for the stand-in, or None, because a real RKE2 makes its own.
 
     Raises:
         LabError: A server did not start. The message includes its journal.
     """
-    encryption = render.render_encryption_config(encryption_key)
-    first, joining = machines[0], machines[1:]
-    with progress_step(f"applying keepalived and rke2-server to {first.name}"):
-        _configure_and_start(Container(first), pki, token, encryption, real_pods=real_pods)
-        wait_for_active_unit(Container(first), SERVER_UNIT)
-    wait_for_vip_holder(first)
-    if joining:
-        with progress_step(f"joining {' and '.join(machine.name for machine in joining)}"):
-            for machine in joining:
-                _configure_and_start(
-                    Container(machine), pki, token, encryption, real_pods=real_pods
+    pki = None if tarballs.is_real_rke2() else ClusterPki()
+    encryption = render.render_encryption_config(secrets.token_bytes(32))
+    # etcd admits one member at a time. The stand-in waits for its turn, whereas RKE2 exits.
+    groups = [machines[:1], machines[1:]] if pki else [[machine] for machine in machines]
+    for group in filter(None, groups):
+        with progress_step(f"starting RKE2 on {' and '.join(machine.name for machine in group)}"):
+            for server in map(Container, group):
+                write_keepalived_files(server, real_pods=real_pods)
+                write_config(
+                    server, render.render_server_config(server.machine, token, real_pods=real_pods)
                 )
-            for machine in joining:
-                wait_for_active_unit(Container(machine), SERVER_UNIT)
+                if pki:
+                    write_rke2_files(server, pki, token, encryption)
+                start_server(server)
+            for server in map(Container, group):
+                wait_for_active_unit(server, SERVER_UNIT)
+        wait_for_vip_holder(topology.CONTROL_PLANES[0])
+    return pki
 
 
 def wait_for_vip_holder(machine: Machine) -> None:
@@ -229,29 +231,33 @@ def _query_local_api(container: Container, path: str) -> subprocess.CompletedPro
     )
 
 
-def _configure_and_start(
-    container: Container, pki: ClusterPki, token: str, encryption_config: str, *, real_pods: bool
+def write_config(node: Container, config: str) -> None:
+    """Write a node's config.yaml, and the settings that a real RKE2 needs in the lab."""
+    node.write_file(CONFIG_PATH, config, mode=0o600)
+    (node.root / "etc/rancher/rke2").chmod(0o750)
+    if tarballs.is_real_rke2():
+        real_rke2.write_node_settings(node)
+
+
+def start_server(server: Container) -> None:
+    """Enable and start keepalived and RKE2, without waiting for RKE2."""
+    server.check_output("systemctl", "enable", "--now", "keepalived.service")
+    server.check_output("systemctl", "enable", "--now", "--no-block", SERVER_UNIT)
+
+
+def write_keepalived_files(
+    server: Container, servers: Sequence[Machine] = topology.CONTROL_PLANES, *, real_pods: bool
 ) -> None:
-    """Configure keepalived and the RKE2 server on a machine, and start both services."""
-    _write_keepalived_files(container, real_pods=real_pods)
-    config = render.render_server_config(container.machine, token, real_pods=real_pods)
-    container.write_file(CONFIG_PATH, config, mode=0o600)
-    write_rke2_files(container, pki, token, encryption_config)
-    container.check_output("systemctl", "enable", "--now", "keepalived.service")
-    container.check_output("systemctl", "enable", "--now", "--no-block", SERVER_UNIT)
-
-
-def _write_keepalived_files(container: Container, *, real_pods: bool) -> None:
-    """Write keepalived's configuration and health check script to a machine."""
-    configuration = render.render_keepalived_conf(container.machine, real_pods=real_pods)
-    container.write_file("/etc/keepalived/keepalived.conf", configuration)
-    container.write_file(render.CHECK_SCRIPT_PATH, render.render_check_script(), mode=0o755)
+    """Write keepalived's configuration and health check script to one of these servers."""
+    configuration = render.render_keepalived_conf(server.machine, servers, real_pods=real_pods)
+    server.write_file("/etc/keepalived/keepalived.conf", configuration)
+    server.write_file(render.CHECK_SCRIPT_PATH, render.render_check_script(), mode=0o755)
 
 
 def write_rke2_files(
     container: Container, pki: ClusterPki, token: str, encryption_config: str
 ) -> None:
-    """Write an RKE2 server's certificates, kubeconfigs and token to a machine."""
+    """Write the certificates, kubeconfigs and token that the stand-in cannot make itself."""
     machine = container.machine
     files = pki.build_pem_files(machine)
     server_ca = files["server/tls/server-ca.crt"]
@@ -274,7 +280,6 @@ def write_rke2_files(
         f"{DATA_DIR}/server/token", render.render_node_token(server_ca, token), mode=0o600
     )
     for directory, mode in (
-        ("/etc/rancher/rke2", 0o750),
         (f"{DATA_DIR}/server", 0o700),
         (_TLS_DIR, 0o700),
         (f"{_TLS_DIR}/etcd", 0o700),

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 import yaml
 
-from machines import cluster, commands, dirs, lab, network, topology, workers
+from machines import cluster, commands, dirs, lab, network, tarballs, topology, workers
 from machines.commands import format_tail
 from machines.container import Container
 from machines.suite import UnexpectedResultError
@@ -41,7 +41,8 @@ def start_lab_for_health_runs() -> None:
 
 def prepare_for_health_run() -> None:
     """Create what RKE2's controllers and a backup job would: charts, snapshots and copies."""
-    workers.apply_manifest("charts")
+    if not tarballs.is_real_rke2():
+        workers.apply_manifest("charts")
     take_snapshots()
 
 
@@ -57,8 +58,10 @@ def take_snapshots(servers: Sequence[Machine] = topology.CONTROL_PLANES) -> None
         server = Container(machine)
         server.check_output("rke2", "etcd-snapshot", "save")
         listing = server.check_output("rke2", "etcd-snapshot", "ls", "-o", "json")
-        cluster.kubectl("apply", "--server-side", "-f", "-", stdin=listing)
-        newest = json.loads(listing)["items"][-1]["spec"]["location"].removeprefix("file://")
+        if not tarballs.is_real_rke2():
+            cluster.kubectl("apply", "--server-side", "-f", "-", stdin=listing)
+        files = sorted(json.loads(listing)["items"], key=lambda f: f["status"]["creationTime"])
+        newest = files[-1]["spec"]["location"].removeprefix("file://")
         copy = bastion.root / directory.lstrip("/") / Path(newest).name
         copy.write_bytes((server.root / newest.lstrip("/")).read_bytes())
 

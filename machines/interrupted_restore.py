@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
-import re
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final
+
+import yaml
 
 from machines import commands, lab, network, suite, topology
 from machines.container import Container
@@ -79,10 +80,9 @@ def verify_interrupted_restore(case: InterruptionCase, reports: Path) -> None:
 def run_and_interrupt(case: InterruptionCase, reports: Path, undo_seconds: int) -> suite.SuiteRun:
     """Run the restore drill with undo timers of this length, and interrupt it as the case says."""
     inventory = lab.get_inventory_path().with_name("interrupted.yaml")
-    text = lab.get_inventory_path().read_text()
-    inventory.write_text(
-        re.sub(r"undo_outage: \d+", f"undo_outage: {undo_seconds}, connect: 3", text)
-    )
+    values = yaml.safe_load(lab.get_inventory_path().read_text())
+    values["limits"] |= {"undo_outage": undo_seconds, "connect": 3}
+    inventory.write_text(yaml.safe_dump(values))
     selection = (f"--inventory={inventory}", "--gate=F6-1,P1,P2,P3,P4,F6-3", AUTHORIZE_OPTION)
     (reports / "struck").unlink(missing_ok=True)
     try:

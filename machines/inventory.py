@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from machines import ceph_routing, render, tofu, topology
+from machines import ceph_routing, render, tarballs, tofu, topology
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
@@ -41,6 +41,11 @@ A gate fails if it does not pass within its limit, so no gate becomes easier to 
 are `outage_watch`, `journal_quiet`, `vip_holds`, `ready_holds` and `roll_settle`, which set how
 long the lab is observed.
 """
+
+REAL_RKE2_LIMITS: Final = {
+    name: LIMITS[name] for name in ("vip_holds", "outage_watch", "journal_quiet", "ready_holds")
+}
+"""A real RKE2 gets the suite's default time for everything, and is only observed for less."""
 
 POD_LAB_LIMITS: Final = {"roll_node": 400, "roll_recovery": 120, "roll_poll": 3, "roll_settle": 6}
 """The time limits of a roll on real pods, where a server takes about a minute to restart."""
@@ -123,7 +128,7 @@ ceph:
   pool: kubernetes
   storage_class: ceph-rbd
 tofu: {_format_flow_mapping({name: f"'{value}'" for name, value in tofu.INVENTORY_VALUES.items()})}
-limits: {_format_flow_mapping(LIMITS)}
+limits: {_format_flow_mapping(REAL_RKE2_LIMITS if tarballs.is_real_rke2() else LIMITS)}
 """
 
 

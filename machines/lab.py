@@ -28,6 +28,7 @@ from machines import (
     network,
     provisioning,
     releases,
+    tarballs,
     topology,
     workers,
     workstation,
@@ -36,7 +37,7 @@ from machines.build import build_layers, require_root
 from machines.console import print_line, progress_step
 from machines.container import Container
 from machines.errors import LabError
-from machines.pki import CertificateAuthority, CertificatePair, ClusterPki
+from machines.pki import CertificateAuthority, CertificatePair
 from machines.pods import cluster as pod_cluster
 
 if TYPE_CHECKING:
@@ -58,8 +59,8 @@ class LabState:
     Attributes:
         phase: The phase that the cluster has reached.
         layers: The layers that the machines use. A lab with outdated layers is recreated.
-        client_ca: The CA of the certificate in rke2.yaml, or None before RKE2 is installed.
-        real_pods: Whether the nodes have real kubelets instead of kwok.
+        client_ca: The CA of the certificate in rke2.yaml, if the lab has made one.
+        real_pods: Whether this is the ordinary cluster with real pods, and not the runbook's site.
     """
 
     phase: topology.Phase
@@ -137,7 +138,8 @@ def start_lab(phase: topology.Phase, *, real_pods: bool = False) -> None:
     """Bring the lab to `phase`, unless it is already there and healthy.
 
     Machines without RKE2 can advance to any phase, and three healthy control planes to any later
-    phase. In every other case the lab is recreated. With `real_pods`, the last phase is D.
+    phase. So can a single one that runs a real RKE2. In every other case the lab is recreated.
+    With `real_pods` or a real RKE2, the last phase is D.
 
     Raises:
         LabError: A machine failed, and the message includes its journal. The machines keep running
@@ -145,15 +147,19 @@ def start_lab(phase: topology.Phase, *, real_pods: bool = False) -> None:
     """
     if real_pods and phase is not topology.Phase.D:
         raise LabError("the lab with real pods has only phase d, with servers and workers")
+    if phase is topology.Phase.F and tarballs.is_real_rke2():
+        raise LabError(f"phase f needs the stand-in for RKE2: unset ${tarballs.RELEASE_VARIABLE}")
     layers = build_layers(real_pods=real_pods)
-    reached = _get_phase_if_healthy(layers)
+    reached = _get_phase_if_healthy(layers, real_pods=real_pods)
     if reached is phase:
         print_line(f"the lab is up and healthy at phase {phase}; inventory: {get_inventory_path()}")
         return
-    if reached not in topology.list_upgradable_phases(phase):
+    # The stand-in cannot fetch certificates from the first server, and the lab has not kept them.
+    lacks_certificates = reached is topology.Phase.B and not tarballs.is_real_rke2()
+    if reached is None or reached > phase or lacks_certificates:
         stop_lab()
-        reached = boot_machines(layers)
-    if reached is topology.Phase.ZERO and phase is not topology.Phase.ZERO:
+        reached = boot_machines(layers, real_pods=real_pods)
+    if reached is not phase and not reached.includes(topology.Phase.C):
         reached = _apply_control_planes(phase)
     for next_phase in (topology.Phase.D, topology.Phase.F):
         if phase.includes(next_phase) and not reached.includes(next_phase):
@@ -164,12 +170,13 @@ def start_lab(phase: topology.Phase, *, real_pods: bool = False) -> None:
 
 def _advance_to_phase(phase: topology.Phase, layers: Layers) -> None:
     """Carry out the operator's steps of phase D or F, once the previous phase is complete."""
-    if layers.has_real_pods:
+    if LabState.load().real_pods:
         pod_cluster.complete_cluster(read_join_token())
     elif phase is topology.Phase.D:
         workers.join_workers(read_join_token())
         ceph_routing.create_bastion_checkout()
-        gateway_plan.prepare_gateway_plan()
+        if not tarballs.is_real_rke2():
+            gateway_plan.prepare_gateway_plan()
     else:
         _start_ceph(layers)
         with progress_step("routing the nodes to Ceph"):
@@ -190,7 +197,7 @@ def _start_ceph(layers: Layers) -> None:
 
 
 def boot_machines(
-    layers: Layers, machines: Sequence[topology.Machine] = topology.MACHINES
+    layers: Layers, machines: Sequence[topology.Machine] = topology.MACHINES, *, real_pods: bool
 ) -> topology.Phase:
     """Set up the workstation, boot the machines without RKE2, and return phase 0."""
     dirs.make_private_dir(dirs.get_state_dir())
@@ -209,28 +216,26 @@ def boot_machines(
             container.wait_for_boot()
     if layers.has_real_pods:
         pod_cluster.start_registry()
+    if real_pods:
         text = inventory.render_pod_lab_inventory(key=_KEY_PATH, known_hosts=_KNOWN_HOSTS_PATH)
         dirs.write_private_file(get_inventory_path(), text)
     else:
         _write_inventory(commits)
-    LabState(topology.Phase.ZERO, layers.lowerdir, real_pods=layers.has_real_pods).save()
+    LabState(topology.Phase.ZERO, layers.lowerdir, real_pods=real_pods).save()
     return topology.Phase.ZERO
 
 
 def _apply_control_planes(phase: topology.Phase) -> topology.Phase:
-    """Install the control planes that `phase` needs and return the phase that was reached."""
-    pki = ClusterPki()
-    applied = topology.list_applied_servers(phase)
+    """Install the control planes that `phase` still needs and return the phase that was reached."""
     state = LabState.load()
-    cluster.install_control_planes(
-        applied,
-        pki,
-        token=read_join_token(),
-        encryption_key=secrets.token_bytes(32),
+    installed = len(topology.list_applied_servers(state.phase))
+    pki = cluster.install_control_planes(
+        topology.list_applied_servers(phase)[installed:],
+        read_join_token(),
         real_pods=state.real_pods,
     )
     reached = topology.Phase.C if phase.includes(topology.Phase.C) else phase
-    dataclasses.replace(state, phase=reached, client_ca=pki.client_ca.pair).save()
+    dataclasses.replace(state, phase=reached, client_ca=pki.client_ca.pair if pki else None).save()
     return reached
 
 
@@ -282,14 +287,14 @@ def stop_lab() -> None:
             )
 
 
-def _get_phase_if_healthy(layers: Layers) -> topology.Phase | None:
-    """Return the lab's phase if it is healthy and uses these layers, and otherwise None."""
+def _get_phase_if_healthy(layers: Layers, *, real_pods: bool) -> topology.Phase | None:
+    """Return the lab's phase if it is healthy and has these layers and this mode, or None."""
     try:
         state = LabState.load()
     except LabError:
         return None
-    healthy = state.layers == layers.lowerdir and not check_lab_healthy(state.phase)
-    return state.phase if healthy else None
+    is_same = (state.layers, state.real_pods) == (layers.lowerdir, real_pods)
+    return state.phase if is_same and not check_lab_healthy(state.phase) else None
 
 
 def _write_inventory(commits: Mapping[str, str]) -> None:

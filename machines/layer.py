@@ -18,6 +18,9 @@ LIBRARY_DIR: Final = Path("usr/local/lib/machines-lab")
 RELEASES_DIR: Final = LIBRARY_DIR / "releases"
 """The stand-in for RKE2's downloads and images, with a directory of programs for each version."""
 INSTALLER_PATH: Final = LIBRARY_DIR / "install.sh"
+GUEST_COMMAND: Final = LIBRARY_DIR / "guest-command"
+KUBECTL_PATH: Final = LIBRARY_DIR / "bin/kubectl"
+"""The kubectl of the bastion, which has no RKE2."""
 SHARE_DIR: Final = Path("usr/local/share")
 RKE2_BIN_DIR: Final = Path("var/lib/rancher/rke2/bin")
 
@@ -36,6 +39,7 @@ GUEST_FILES: Final = {
     "crictl": (RKE2_BIN_DIR / "crictl", 0o755),
     "rke2-killall.sh": (Path("usr/local/bin/rke2-killall.sh"), 0o755),
     "in-container": (Path(topology.IN_CONTAINER_SCRIPT).relative_to("/"), 0o755),
+    "guest-command": (GUEST_COMMAND, 0o755),
     "network": (LIBRARY_DIR / "network", 0o755),
     "kwok.yaml": (LIBRARY_DIR / "kwok.yaml", 0o644),
     "modprobe": (Path("usr/sbin/modprobe"), 0o755),
@@ -76,6 +80,7 @@ def build_rke2_layer(version: str) -> Path:
     with dirs.build_atomically(target) as partial:
         for name, program in programs.items():
             link_program(program, partial / destinations.get(name, LIBRARY_DIR / "bin" / name))
+        link_program(programs["kubectl"], partial / KUBECTL_PATH)
         install_guest(partial)
     return target
 

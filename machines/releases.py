@@ -9,7 +9,7 @@ from __future__ import annotations
 import os
 from typing import TYPE_CHECKING, Final
 
-from machines import conda, gobuild, topology
+from machines import conda, gobuild, tarballs, topology
 from machines.errors import LabError
 
 if TYPE_CHECKING:
@@ -23,9 +23,13 @@ _COMPILED_VERSIONS: Final = (topology.RKE2_VERSION, topology.UPGRADE_VERSION)
 def get_selected_version() -> str:
     """Return the RKE2 version of the runbook's lab, from `$RKE2_LAB_VERSION` if it is set.
 
+    A real RKE2 has its own version.
+
     Raises:
         LabError: The lab cannot run that version.
     """
+    if tarballs.is_real_rke2():
+        return tarballs.list_tarballs()[0].version
     version = os.environ.get(VERSION_VARIABLE) or topology.PREBUILT_VERSION
     if version not in SELECTABLE_VERSIONS:
         raise LabError(
@@ -33,6 +37,12 @@ def get_selected_version() -> str:
             f"{' or '.join(SELECTABLE_VERSIONS)}"
         )
     return version
+
+
+def list_pod_lab_versions() -> tuple[str, ...]:
+    """Return the version that the lab with real pods installs, and then those it can upgrade to."""
+    versions = tuple(tarball.version for tarball in tarballs.list_tarballs())
+    return versions or topology.POD_LAB_VERSIONS
 
 
 def list_go_modules(version: str) -> tuple[gobuild.GoModule, ...]:
@@ -46,7 +56,7 @@ def list_go_modules(version: str) -> tuple[gobuild.GoModule, ...]:
 def collect_programs(version: str) -> dict[str, Path]:
     """Build or install `rke2` and Kubernetes of this version, and return each program's path.
 
-    Only a prebuilt version has a kubelet.
+    Only a prebuilt version has a kubelet. A tarball of this version replaces the stand-in.
 
     Raises:
         LabError: A program could not be built or installed.
@@ -56,4 +66,7 @@ def collect_programs(version: str) -> dict[str, Path]:
         directory = conda.install_conda_packages(conda.list_kubernetes_packages(version))
         names = (*gobuild.STATIC_POD_PROGRAMS, "kubelet", "kubectl")
         paths |= {name: directory / name for name in names}
+    for tarball in tarballs.list_tarballs():
+        if tarball.version == version:
+            paths["rke2"] = tarball.directory / tarballs.PROGRAM
     return paths

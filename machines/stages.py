@@ -5,7 +5,9 @@ from __future__ import annotations
 from enum import StrEnum
 from typing import TYPE_CHECKING, Final
 
-from machines import faults
+from machines import faults, releases, tarballs, topology
+from machines.console import print_line
+from machines.errors import LabError
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -111,6 +113,11 @@ STANDALONE_STAGES: Final = frozenset(
 )
 """The stages that do not need the runbook's gates to have run before."""
 
+_STAND_IN_STAGES: Final = (
+    *(Stage.PLANS, Stage.CEPH, Stage.CEPH_STORAGE, Stage.HEALTH),
+    *(Stage.UPGRADE, Stage.ARGOCD, Stage.ALL_FAULTS),
+)
+_UPGRADE_STAGES: Final = (Stage.FIRST_CONTACT, Stage.ROLLBACK, Stage.POD_UPGRADE, Stage.CONTROLLER)
 _RUNBOOK_STAGES: Final = frozenset({Stage.TESTINFRA, Stage.DRILLS, Stage.WORKERS, Stage.CEPH})
 DEFAULT_STAGES: Final = frozenset(
     {Stage.SNAPSHOTS, Stage.TESTINFRA, Stage.DRILLS, Stage.WORKERS, Stage.RESTORE, Stage.PODS}
@@ -123,12 +130,31 @@ def resolve_selection(values: Sequence[str]) -> frozenset[str]:
     """Return the stages and the names of the faults that these values of `--fault` select.
 
     Raises:
-        LabError: A value is neither a stage nor a fault.
+        LabError: A value is neither a stage nor a fault, or nothing selected can run.
     """
     selected = frozenset(values) or DEFAULT_STAGES | DEFAULT_FAULTS
     for name in sorted(selected - set(Stage)):
         faults.get_fault(name)
     if Stage.ALL_FAULTS in selected:
         stages = _RUNBOOK_STAGES | {Stage.PLANS, Stage.FIRST_SEAL}
-        return selected | stages | {fault.name for fault in faults.FAULTS}
-    return selected
+        selected |= stages | {fault.name for fault in faults.FAULTS}
+    return _select_for_real_rke2(selected) if tarballs.is_real_rke2() else selected
+
+
+def _select_for_real_rke2(selected: frozenset[str]) -> frozenset[str]:
+    """Return the selection without what cannot run on a real RKE2, and print each reason."""
+    reasons: dict[str, str] = dict.fromkeys(
+        (*_STAND_IN_STAGES, *(fault.name for fault in faults.FAULTS)),
+        "it relies on the stand-in for RKE2 or on kwok",
+    )
+    if releases.list_pod_lab_versions() != topology.POD_LAB_VERSIONS:
+        reasons |= dict.fromkeys(
+            _UPGRADE_STAGES,
+            f"${tarballs.RELEASE_VARIABLE} must name the directories of "
+            f"{' and '.join(topology.POD_LAB_VERSIONS)}, with a colon between them",
+        )
+    for name in sorted(selected & reasons.keys()):
+        print_line(f"left out  {name}: {reasons[name]}")
+    if not (remaining := selected.difference(reasons)):
+        raise LabError(f"none of the selected stages can run with ${tarballs.RELEASE_VARIABLE}")
+    return remaining

@@ -16,7 +16,7 @@ if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping, Sequence
     from pathlib import Path
 
-_PYTEST_TIMEOUT_SECONDS: Final = 600.0
+_PYTEST_TIMEOUT_SECONDS: Final = 2400.0
 
 
 class UnexpectedResultError(Exception):
@@ -61,7 +61,7 @@ def run_suite(selection: Sequence[str], *, reports: Path, output: Path, **env: s
     """Run pytest with the arguments in `selection` and save what it prints to `output`.
 
     Raises:
-        UnexpectedResultError: The run timed out after ten minutes.
+        UnexpectedResultError: The run timed out after 40 minutes.
     """
     before = len(read_apply_log(reports))
     command = [

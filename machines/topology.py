@@ -23,6 +23,7 @@ UPGRADE_VERSION: Final = "v1.36.4+rke2r1"
 POD_LAB_VERSION: Final = "v1.34.0+rke2r1"
 """The version of the lab with real pods, whose Kubernetes programs are prebuilt."""
 POD_LAB_UPGRADE_VERSION: Final = PREBUILT_VERSION
+POD_LAB_VERSIONS: Final = (POD_LAB_VERSION, POD_LAB_UPGRADE_VERSION)
 ETCD_VERSION: Final = "3.6.14"
 COREDNS_VERSION: Final = "1.13.1"
 CILIUM_VERSION: Final = "1.20.1"
@@ -134,11 +135,6 @@ def list_applied_servers(phase: Phase) -> tuple[Machine, ...]:
     if phase is Phase.ZERO:
         return ()
     return CONTROL_PLANES[:1] if phase is Phase.B else CONTROL_PLANES
-
-
-def list_upgradable_phases(target: Phase) -> tuple[Phase, ...]:
-    """Return the earlier phases from which the lab can advance to `target`."""
-    return tuple(phase for phase in (Phase.D, Phase.C, Phase.ZERO) if phase < target)
 
 
 def list_joined_workers(phase: Phase) -> tuple[Machine, ...]:

@@ -1,4 +1,4 @@
-"""The topmost layer, with RKE2's systemd units: the lab's own, or those of a directory.
+"""The topmost layer, with RKE2's systemd units: the lab's own, or those of a real release.
 
 Each machine has its own namespaces for processes and cgroups, so a `kill` in a unit reaches only
 that machine.
@@ -7,35 +7,21 @@ that machine.
 from __future__ import annotations
 
 import hashlib
-import os
 from pathlib import Path
 from typing import Final
 
-from machines import dirs, layer
-from machines.errors import LabError
+from machines import dirs, layer, tarballs
 
-DIRECTORY_VARIABLE: Final = "RKE2_LAB_UNITS"
 UNIT_DIR: Final = Path("usr/local/lib/systemd/system")
 _OTHER_ROLES: Final = {"server": "agent", "agent": "server"}
-_PROGRAM: Final = "/usr/local/bin/rke2"
 
 
 def read_units() -> dict[str, bytes]:
-    """Return the units and their environment files by name, from `$RKE2_LAB_UNITS` if it is set.
-
-    Raises:
-        LabError: A unit is missing or unreadable, or does not start the lab's `rke2`.
-    """
-    directory = os.environ.get(DIRECTORY_VARIABLE)
-    if not directory:
+    """Return the units and their environment files by name."""
+    if not tarballs.is_real_rke2():
         return _render_own_units()
-    try:
-        return _read_directory(Path(directory).expanduser())
-    except OSError as error:
-        raise LabError(
-            f"{error.filename}: {error.strerror}; --units or ${DIRECTORY_VARIABLE} must name a "
-            "directory with rke2-server.service and rke2-agent.service"
-        ) from None
+    directory = tarballs.list_tarballs()[0].directory / tarballs.UNIT_DIR
+    return {path.name: path.read_bytes() for path in sorted(directory.glob("rke2-*"))}
 
 
 def build_units_layer() -> Path:
@@ -59,21 +45,4 @@ def _render_own_units() -> dict[str, bytes]:
         unit = template.replace("@ROLE@", role).replace("@OTHER_ROLE@", other_role)
         files[f"rke2-{role}.service"] = unit.encode()
         files[f"rke2-{role}.env"] = b"HOME=/root\n"
-    return files
-
-
-def _read_directory(directory: Path) -> dict[str, bytes]:
-    """Return the directory's two units, and the environment files that it has, by name."""
-    files = {}
-    for role in _OTHER_ROLES:
-        unit = directory / f"rke2-{role}.service"
-        files[unit.name] = unit.read_bytes()
-        if _PROGRAM.encode() not in files[unit.name]:
-            raise LabError(
-                f"{unit} does not start {_PROGRAM}, where the lab installs RKE2; "
-                "use the units of a tarball, or change the path in a copy"
-            )
-        environment = unit.with_suffix(".env")
-        if environment.exists():
-            files[environment.name] = environment.read_bytes()
     return files

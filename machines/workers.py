@@ -8,7 +8,7 @@ from pathlib import Path
 from string import Template
 from typing import TYPE_CHECKING, Any, Final
 
-from machines import cluster, render, topology
+from machines import cluster, layer, render, tarballs, topology
 from machines.console import progress_step
 from machines.container import Container
 from machines.errors import LabError
@@ -39,14 +39,11 @@ def join_workers(token: str) -> None:
         LabError: A component did not start. The message includes its journal.
     """
     with progress_step("installing the objects of Cilium and of RKE2's charts"):
-        for name in ("cilium", "rke2", "snapshot-files"):
+        for name in ("cilium", "placeholders"):
             apply_manifest(name)
         provision_bastion()
-    with progress_step("restarting kube-proxy on the control planes"):
-        # After the API outages of a restore, kube-proxy has been seen to leave Services without
-        # endpoints. RKE2 restarts its static pods with the server, but the lab's fake does not.
-        for machine in topology.CONTROL_PLANES:
-            Container(machine).check_output("systemctl", "restart", _KUBE_PROXY_UNIT)
+    if not tarballs.is_real_rke2():
+        _complete_stand_in()
     taint_servers()
     start_agents(token)
     with progress_step("waiting for Ready nodes, their pods and DNS"):
@@ -54,6 +51,17 @@ def join_workers(token: str) -> None:
         _create_cilium_nodes()
         apply_manifest("workload")
         wait_until_passing(check_workers_healthy)
+
+
+def _complete_stand_in() -> None:
+    """Do what RKE2 would have done by now, and the stand-in does not."""
+    with progress_step("installing CoreDNS, and restarting kube-proxy on the control planes"):
+        for name in ("rke2", "snapshot-files"):
+            apply_manifest(name)
+        # After the API outages of a restore, kube-proxy has been seen to leave Services without
+        # endpoints. RKE2 restarts its static pods with the server.
+        for machine in topology.CONTROL_PLANES:
+            Container(machine).check_output("systemctl", "restart", _KUBE_PROXY_UNIT)
 
 
 def taint_servers() -> None:
@@ -152,7 +160,7 @@ def provision_bastion() -> None:
     bastion.check_output(
         "install", "-d", f"--owner={topology.SSH_USER}", "-m", "0755", f"{home}/bin"
     )
-    bastion.check_output("ln", "-sf", f"{cluster.DATA_DIR}/bin/kubectl", f"{home}/bin/kubectl")
+    bastion.check_output("ln", "-sf", f"/{layer.KUBECTL_PATH}", f"{home}/bin/kubectl")
     bastion.check_output(
         "install", "-d", f"--owner={topology.SSH_USER}", "-m", "0700", f"{home}/secrets"
     )
@@ -171,8 +179,7 @@ def wait_until_passing(
 
 def _start_agent(container: Container, token: str) -> None:
     """Configure the RKE2 agent on a worker with the join token, and start its service."""
-    container.write_file(cluster.CONFIG_PATH, render.render_agent_config(token), mode=0o600)
-    (container.root / "etc/rancher/rke2").chmod(0o750)
+    cluster.write_config(container, render.render_agent_config(token))
     container.check_output("systemctl", "enable", "--now", "--no-block", AGENT_UNIT)
 
 

@@ -21,7 +21,7 @@ from . import (
 )
 from .config import load_config
 from .paths import CONFIG
-from .real import overlay, registry
+from .real import overlay, registry, settings
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
@@ -44,6 +44,12 @@ def _run_agent(_: Sequence[str]) -> int:
     """Run the fake `rke2 agent`, and return its exit status."""
     config = _load_config_or_log()
     return 1 if config is None else agent.run_agent(config)
+
+
+def _prepare_machine(_: Sequence[str]) -> int:
+    """Prepare the machine for the kubelet of a real RKE2, and return 0."""
+    settings.prepare_machine()
+    return 0
 
 
 def _load_config_or_log() -> Config | None:
@@ -102,6 +108,7 @@ _COMMANDS: Final[dict[str, Callable[[Sequence[str]], int]]] = {
     "in-container": in_container.exec_in_container,
     "overlay": overlay.run_overlay,
     "registry": registry.run_registry,
+    "prepare-machine": _prepare_machine,
 }
 
 

@@ -1,4 +1,4 @@
-# The HelmChart objects of the charts whose workloads rke2.yaml creates. Nothing installs them.
+# The HelmChart objects of the charts in rke2.yaml and placeholders.yaml. Nothing installs them.
 apiVersion: helm.cattle.io/v1
 kind: HelmChart
 metadata: {name: rke2-coredns, namespace: kube-system}

@@ -1,5 +1,6 @@
-# What phase E leaves, as objects: the workloads with Cilium's names and labels, run by kwok, and the
-# kind CiliumNode. None of it forwards a packet; the first agent on a node makes that node Ready.
+# What phase E leaves, as objects: the workloads with Cilium's names and labels, and the kind
+# CiliumNode. The first agent on a node makes that node Ready. Under kwok nothing forwards a packet,
+# and on a real RKE2 the agent's image runs the lab's overlay.
 apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
 metadata: {name: ciliumnodes.cilium.io}
@@ -28,6 +29,7 @@ spec:
       labels: {k8s-app: cilium}
     spec:
       hostNetwork: true
+      hostPID: true
       priorityClassName: system-node-critical
       terminationGracePeriodSeconds: 1
       tolerations: [{operator: Exists}]
@@ -41,6 +43,7 @@ spec:
         - name: cilium-agent
           image: quay.io/cilium/cilium:v$cilium
           ports: [{name: health, containerPort: 9879}]
+          securityContext: {privileged: true}
 ---
 apiVersion: apps/v1
 kind: Deployment

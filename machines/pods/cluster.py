@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 from typing import Any, Final
 
-from machines import cluster, gobuild, topology, workers
+from machines import cluster, gobuild, layer, tarballs, topology, workers
 from machines.console import progress_step
 from machines.container import Container
 from machines.errors import LabError
@@ -17,7 +17,9 @@ _CHARTS: Final = ("rke2-canal", "rke2-coredns")
 
 def start_registry() -> None:
     """Start the registry on the bastion, from which the nodes pull every image."""
-    Container(topology.BASTION).check_output("systemd-run", "--unit=registry", "rke2", "registry")
+    Container(topology.BASTION).check_output(
+        "systemd-run", "--unit=registry", f"/{layer.GUEST_COMMAND}", "registry"
+    )
 
 
 def complete_cluster(token: str) -> None:
@@ -30,10 +32,11 @@ def complete_cluster(token: str) -> None:
     workers.taint_servers()
     workers.start_agents(token)
     with progress_step("waiting for the charts, the overlay, CoreDNS and the workload"):
-        for name in ("snapshot-files", "upgrade-controller"):
-            workers.apply_manifest(name)
-        # RKE2's supervisor keeps its certificate in this Secret, and the suite reads it.
-        cluster.kubectl("--namespace=kube-system", "create", "secret", "generic", "rke2-serving")
+        workers.apply_manifest("upgrade-controller")
+        if not tarballs.is_real_rke2():
+            workers.apply_manifest("snapshot-files")
+            # RKE2's supervisor keeps its certificate in this Secret, and the suite reads it.
+            cluster.kubectl("-n", "kube-system", "create", "secret", "generic", "rke2-serving")
         workers.wait_until_passing(workers.check_nodes_ready, _START_TIMEOUT_SECONDS)
         workers.apply_manifest("web")
         workers.wait_until_passing(check_pods_healthy, _START_TIMEOUT_SECONDS)

@@ -12,7 +12,7 @@ import tempfile
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
-from machines import cluster, dirs, lab, layer, planted_secrets, render, topology, units
+from machines import cluster, dirs, lab, layer, planted_secrets, render, tarballs, topology, units
 from machines.build import build_layers
 from machines.commands import format_tail
 from machines.container import Container
@@ -49,9 +49,14 @@ _INSTALLER_SCRIPT: Final = f"""set -eu
 if [ -f {_HIDDEN_FILES} ]; then
     tar --extract --file={_HIDDEN_FILES} --absolute-names
     rm {_HIDDEN_FILES}
-    systemd-run --unit=record-snapshots sh {_RECORDER}
+    [ ! -f {_RECORDER} ] || systemd-run --unit=record-snapshots sh {_RECORDER}
 fi
 sh /{layer.INSTALLER_PATH}
+"""
+_ONE_DNS_REPLICA: Final = """apiVersion: helm.cattle.io/v1
+kind: HelmChartConfig
+metadata: {name: rke2-coredns, namespace: kube-system}
+spec: {valuesContent: "replicas: 1"}
 """
 # This creates the objects that RKE2's controllers would, and that the stand-in does not.
 _RECORDER_SCRIPT: Final = f"""
@@ -87,17 +92,25 @@ def _boot_bare_machine() -> None:
     """Boot a new machine, and hide everything of RKE2's until the install command runs."""
     layers = build_layers(real_pods=True)
     lab.stop_lab()
-    lab.boot_machines(layers, (topology.BASTION, _SERVER.machine))
+    lab.boot_machines(layers, (topology.BASTION, _SERVER.machine), real_pods=True)
     token = lab.read_join_token()
     config = render.render_server_config(_SERVER.machine, token, real_pods=True)
-    encryption = render.render_encryption_config(secrets.token_bytes(32))
-    _SERVER.write_file(cluster.CONFIG_PATH, config, mode=0o600)
-    cluster.write_rke2_files(_SERVER, ClusterPki(), token, encryption)
+    cluster.write_config(_SERVER, config)
+    if tarballs.is_real_rke2():
+        _SERVER.write_file(f"{cluster.DATA_DIR}/server/manifests/dns.yaml", _ONE_DNS_REPLICA)
+    else:
+        _complete_stand_in(token)
     _SERVER.check_output("sh", "-ec", _HIDE_INSTALLATION, timeout=120.0)
+    _SERVER.write_file(_INSTALLER, _INSTALLER_SCRIPT)
+
+
+def _complete_stand_in(token: str) -> None:
+    """Give the stand-in what RKE2 would create itself."""
+    encryption = render.render_encryption_config(secrets.token_bytes(32))
+    cluster.write_rke2_files(_SERVER, ClusterPki(), token, encryption)
     definition = dirs.PROJECT_ROOT / "machines/manifests/snapshot-files.yaml"
     _SERVER.write_file(_SNAPSHOT_DEFINITION, definition.read_text())
     _SERVER.write_file(_RECORDER, _RECORDER_SCRIPT)
-    _SERVER.write_file(_INSTALLER, _INSTALLER_SCRIPT)
     _bundle_one_dns_replica()
 
 
@@ -107,7 +120,7 @@ def _bundle_one_dns_replica() -> None:
     with tempfile.TemporaryDirectory() as temporary:
         chart = shutil.copytree(Path(__file__).with_name("charts") / name, Path(temporary, name))
         template = chart / "templates/coredns.yaml"
-        template.write_text(template.read_text().replace("replicas: 2", "replicas: 1"))
+        template.write_text(template.read_text().replace("default 2", "default 1"))
         pack_chart(chart, _SERVER.root / layer.LIBRARY_DIR / "charts" / f"{name}.tgz")
 
 

@@ -4,22 +4,22 @@ from __future__ import annotations
 
 import hashlib
 import re
+import shutil
 import tarfile
 from pathlib import Path
 from typing import Final
 
-from machines import conda, dirs, gobuild, layer, topology
+from machines import conda, dirs, gobuild, layer, tarballs, topology
 from machines.commands import run_command
 from machines.console import progress_step
 from machines.guest import components
-from machines.guest.real import registry, runtime, settings
-from machines.pods import programs
+from machines.guest.real import registry
+from machines.pods import programs, real_rke2
 from machines.pods.images import ImageLayer, ImageStore
-from machines.releases import collect_programs
+from machines.releases import collect_programs, list_pod_lab_versions
 
 BUSYBOX_IMAGE: Final = "busybox:1.36"
 """The name under which the suite expects busybox. The program is Debian's static build."""
-_VERSIONS: Final = (topology.POD_LAB_VERSION, topology.POD_LAB_UPGRADE_VERSION)
 _SOURCE_DIR: Final = Path(__file__).parent
 _RUNTIME_DIR: Final = Path(
     f"var/lib/rancher/rke2/data/{topology.POD_LAB_VERSION.replace('+', '-')}-0123456789ab/bin"
@@ -30,6 +30,7 @@ _RUNTIME_PROGRAMS: Final = (
     "usr/bin/ctr",
     "usr/sbin/runc",
 )
+_RUNTIME_NAMES: Final = ("crictl", *(Path(path).name for path in _RUNTIME_PROGRAMS))
 _IPTABLES_NAMES: Final = tuple(
     f"{family}tables{suffix}" for family in ("ip", "ip6") for suffix in ("", "-save", "-restore")
 )
@@ -45,24 +46,30 @@ def build_pods_layer(image: Path, runtime_layer: Path) -> Path:
     if target.is_dir():
         return target
     paths = _collect_shared_programs()
-    releases = {version: collect_programs(version) for version in _VERSIONS}
+    paths |= {Path(path).name: runtime_layer / path for path in _RUNTIME_PROGRAMS}
+    releases = {version: collect_programs(version) for version in list_pod_lab_versions()}
     with dirs.build_atomically(target) as root, progress_step("writing the images"):
         layer.install_guest(root)
         for name in ("etcd", "etcdctl", "etcdutl", "helm-controller"):
             layer.link_program(paths[name], root / layer.LIBRARY_DIR / "bin" / name)
         for version, release in releases.items():
-            for name, path in release.items():
-                layer.link_program(path, root / layer.RELEASES_DIR / version / name)
-        installed = releases[topology.POD_LAB_VERSION]
-        layer.link_program(installed["rke2"], root / "usr/local/bin/rke2")
-        layer.link_program(installed["kubectl"], root / layer.RKE2_BIN_DIR / "kubectl")
-        layer.link_program(paths["crictl"], root / layer.RKE2_BIN_DIR / "crictl")
-        _install_runtime(root, runtime_layer)
-        (root / "usr/local/bin/rke2-killall.sh").write_text(_read_script("rke2-killall.sh"))
+            directory = root / layer.RELEASES_DIR / version
+            for name in release.keys() - {"rke2"}:
+                layer.link_program(release[name], directory / name)
+            # A tarball may be on another file system than the cache.
+            shutil.copy(release["rke2"], directory)
+        installed = root / layer.RELEASES_DIR / next(iter(releases))
+        layer.link_program(installed / "rke2", root / "usr/local/bin/rke2")
+        layer.link_program(installed / "kubectl", root / layer.KUBECTL_PATH)
+        if tarballs.is_real_rke2():
+            real_rke2.install_release(root)
+        else:
+            _install_runtime(root, paths | {"kubectl": installed / "kubectl"})
+        charts = root / layer.LIBRARY_DIR / "charts"
         for chart in (_SOURCE_DIR / "charts").iterdir():
-            pack_chart(chart, root / layer.LIBRARY_DIR / "charts" / f"{chart.name}.tgz")
+            pack_chart(chart, charts / f"{chart.name}.tgz")
         store = ImageStore(root / registry.DIRECTORY.relative_to("/"))
-        _write_images(store, paths, releases, (runtime_layer, image))
+        _write_images(store, paths, releases, (runtime_layer, image), charts)
     return target
 
 
@@ -73,11 +80,12 @@ def pack_chart(directory: Path, path: Path) -> None:
         archive.add(directory, arcname=directory.name)
 
 
-def _install_runtime(root: Path, runtime_layer: Path) -> None:
-    """Put the container runtime where RKE2 extracts it, and make `bin` a link to that directory."""
+def _install_runtime(root: Path, paths: dict[str, Path]) -> None:
+    """Give the stand-in its killall, and the container runtime where RKE2 would extract it."""
+    (root / "usr/local/bin/rke2-killall.sh").write_text(_read_script("rke2-killall.sh"))
     link = root / layer.RKE2_BIN_DIR
-    for path in _RUNTIME_PROGRAMS:
-        layer.link_program(runtime_layer / path, link / Path(path).name)
+    for name in ("kubectl", *_RUNTIME_NAMES):
+        layer.link_program(paths[name], link / name)
     (root / _RUNTIME_DIR).parent.mkdir(parents=True)
     link.rename(root / _RUNTIME_DIR)
     link.symlink_to("/" / _RUNTIME_DIR)
@@ -85,11 +93,11 @@ def _install_runtime(root: Path, runtime_layer: Path) -> None:
 
 def _compute_cache_key(runtime_layer: Path) -> str:
     """Return a key that changes whenever anything in the layer changes."""
-    release_keys = [layer.compute_cache_key(version) for version in _VERSIONS]
-    recipe = (runtime_layer.name, release_keys, conda.HELM_PACKAGES)
+    release_keys = [layer.compute_cache_key(version) for version in list_pod_lab_versions()]
+    recipe = (runtime_layer.name, release_keys, conda.HELM_PACKAGES, tarballs.list_tarballs())
     digest = hashlib.sha256(repr(recipe).encode())
     digest.update(gobuild.CONTROLLERS_MODULE.compute_cache_key().encode())
-    for pattern in ("layer.py", "images.py", "files/*", "charts/**/*.yaml"):
+    for pattern in ("layer.py", "images.py", "real_rke2.py", "files/*", "charts/**/*.yaml"):
         for path in sorted(_SOURCE_DIR.glob(pattern)):
             digest.update(path.read_bytes())
     return digest.hexdigest()[:16]
@@ -107,6 +115,7 @@ def _write_images(
     paths: dict[str, Path],
     releases: dict[str, dict[str, Path]],
     system: tuple[Path, Path],
+    charts: Path,
 ) -> None:
     """Write every image. `system` has the layers from which libraries are taken."""
 
@@ -120,7 +129,9 @@ def _write_images(
     busybox = store.add_layer(_define_busybox_layer(system[0] / programs.STATIC_BUSYBOX))
     libraries = store.add_layer(_define_iptables_layer(system))
     store.add_image(BUSYBOX_IMAGE, [busybox])
-    store.add_image(settings.PAUSE_IMAGE, [busybox], entrypoint=("sleep", "inf"), user="65535")
+    store.add_image(
+        "rancher/mirrored-pause:*", [busybox], entrypoint=("sleep", "inf"), user="65535"
+    )
     store.add_image(
         f"rancher/hardened-coredns:v{topology.COREDNS_VERSION}",
         [add_programs("coredns")],
@@ -133,19 +144,23 @@ def _write_images(
         user="65534",
     )
     store.add_image(
-        runtime.HELM_JOB_IMAGE,
+        "rancher/klipper-helm:*",
         [busybox, libraries, add_script("helm-job", {"usr/local/bin/helm": paths["helm"]})],
         entrypoint=("helm-job",),
         user="1000",
     )
     # This is the name that system-upgrade-controller uses for the steps that cordon and drain.
-    kubectl = ImageLayer({"usr/local/bin/kubectl": releases[topology.POD_LAB_VERSION]["kubectl"]})
+    kubectl = ImageLayer({"usr/local/bin/kubectl": next(iter(releases.values()))["kubectl"]})
     store.add_image(
         "rancher/kubectl:v1.30.3",
         [busybox, libraries, store.add_layer(kubectl)],
         entrypoint=("kubectl",),
     )
     etcd = add_programs("etcd", "etcdctl")
+    if tarballs.is_real_rke2():
+        store.add_image("rancher/hardened-etcd:*", [etcd])
+        tools = {name: paths[name] for name in _RUNTIME_NAMES}
+        real_rke2.write_images(store, releases, tools, [busybox, libraries], charts)
     for version, release in releases.items():
         store.add_image(components.get_etcd_image(version), [etcd])
         store.add_image(components.get_kubernetes_image(version), [busybox, libraries])

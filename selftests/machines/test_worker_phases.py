@@ -78,7 +78,7 @@ def test_every_component_of_d2_has_enough_replicas(component):
     label, name = component.label, component.hint.split()[-1]
     matches = [
         item
-        for manifest in ("rke2", "cilium")
+        for manifest in ("rke2", "placeholders", "cilium")
         for item in _objects(manifest)
         if item["metadata"]["name"] == name
     ]
@@ -89,7 +89,8 @@ def test_every_component_of_d2_has_enough_replicas(component):
 
 
 def test_only_cilium_s_agents_run_on_a_cordoned_node():
-    objects = [*_objects("rke2"), *_objects("cilium"), *_objects("workload")]
+    manifests = ("rke2", "placeholders", "cilium", "workload")
+    objects = [item for manifest in manifests for item in _objects(manifest)]
     templates = {
         item["metadata"]["name"]: item["spec"]["template"]["spec"]
         for item in objects
@@ -170,13 +171,12 @@ def test_a_healthy_lab_advances_without_being_recreated(state, monkeypatch):
 
     class Built:
         lowerdir = "layers"
-        has_real_pods = False
 
     def reach(phase):
         lab.LabState(phase, "layers", CertificatePair("certificate", "key")).save()
         return phase
 
-    def boot(_):
+    def boot(_, **__):
         calls.append("boot")
         return reach(topology.Phase.ZERO)
 

@@ -15,6 +15,8 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Final
 from urllib.parse import urlsplit
 
+import yaml
+
 from .. import journal, unit
 from ..api import ApiClient
 from ..config import get_primary_address
@@ -34,7 +36,7 @@ def run_overlay(arguments: Sequence[str]) -> int:
     unit.install_exit_handlers()
     (pod_network,) = arguments
     address = get_primary_address("eth0")
-    server = json.loads(KUBELET_KUBECONFIG.read_text())["clusters"][0]["cluster"]["server"]
+    server = yaml.safe_load(KUBELET_KUBECONFIG.read_text())["clusters"][0]["cluster"]["server"]
     host = str(urlsplit(server).hostname)
     # A kubelet may read only its own Node, whereas kube-proxy may list all of them.
     reader = ApiClient(host, folder=AGENT, client="client-kube-proxy")

@@ -6,6 +6,7 @@ import http.client
 import json
 import re
 import shutil
+from fnmatch import fnmatchcase
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from typing import TYPE_CHECKING, Any, Final
 
@@ -17,7 +18,10 @@ if TYPE_CHECKING:
 HOST_NAME: Final = "wetopi-ops01"
 PORT: Final = 5000
 DIRECTORY: Final = LIBRARY / "registry"
-"""The blobs and manifests, named by their digests, and `tags.json`, which maps names to digests."""
+"""The blobs and manifests, named by their digests, and `tags.json`, which maps names to digests.
+
+A name can have wildcards, because each release of RKE2 asks for other builds of its images.
+"""
 MANIFEST_TYPE: Final = "application/vnd.oci.image.manifest.v1+json"
 _URL_PATTERN: Final = re.compile(r"/v2/(.+)/(manifests|blobs)/([\w:.-]+)(\?.*)?")
 
@@ -26,6 +30,13 @@ def run_registry(_: Sequence[str]) -> int:
     """Serve the images until the process is stopped."""
     ThreadingHTTPServer(("", PORT), _Handler).serve_forever()
     return 0
+
+
+def _resolve_tag(repository: str, tag: str) -> str:
+    """Return the digest of the image with this name, or an empty string."""
+    name = f"{repository.removeprefix('library/')}:{tag}"
+    tags: dict[str, str] = json.loads((DIRECTORY / "tags.json").read_text())
+    return next((digest for pattern, digest in tags.items() if fnmatchcase(name, pattern)), "")
 
 
 class _Handler(BaseHTTPRequestHandler):
@@ -39,13 +50,16 @@ class _Handler(BaseHTTPRequestHandler):
 
     def _serve(self, *, with_body: bool) -> None:
         """Answer with the file that the URL names by tag or by digest, or with status 404."""
+        if self.path == "/v2/":
+            self.send_response(http.client.OK)
+            self.end_headers()
+            return
         match = _URL_PATTERN.fullmatch(self.path)
         if match is None:
             self.send_error(http.client.NOT_FOUND)
             return
         repository, kind, reference, _ = match.groups()
-        tags = json.loads((DIRECTORY / "tags.json").read_text())
-        digest = tags.get(f"{repository.removeprefix('library/')}:{reference}", reference)
+        digest = reference if ":" in reference else _resolve_tag(repository, reference)
         path = DIRECTORY / digest.removeprefix("sha256:")
         if not digest.startswith("sha256:") or not path.is_file():
             self.send_error(http.client.NOT_FOUND)

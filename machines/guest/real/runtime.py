@@ -67,7 +67,7 @@ class RealRuntime:
                 f"--kubeconfig={KUBELET_KUBECONFIG}",
                 f"--hostname-override={self._config.node_name}",
                 f"--node-ip={self._config.node_ip}",
-                "--housekeeping-interval=30s",
+                f"--{settings.HOUSEKEEPING_ARGUMENT}",
                 *self._config.list_extra_flags("kubelet"),
             ]
         )

@@ -16,7 +16,40 @@ if TYPE_CHECKING:
 
 SOCKET: Final = "/run/k3s/containerd/containerd.sock"
 PAUSE_IMAGE: Final = "rancher/mirrored-pause:3.6"
-_MIRRORED_REGISTRIES: Final = ("docker.io", "registry.k8s.io")
+MIRRORED_REGISTRIES: Final = ("docker.io", "registry.k8s.io", "quay.io")
+_DISABLED_PLUGINS: Final = (
+    "io.containerd.internal.v1.opt",
+    *(f"io.containerd.snapshotter.v1.{name}" for name in ("aufs", "btrfs", "devmapper", "zfs")),
+)
+CONTAINERD_CONFIG: Final = f"""version = 2
+root = "{AGENT}/containerd"
+state = "{Path(SOCKET).parent}"
+disabled_plugins = {json.dumps(_DISABLED_PLUGINS)}
+
+[grpc]
+address = "{SOCKET}"
+
+[plugins."io.containerd.grpc.v1.cri"]
+sandbox_image = "{PAUSE_IMAGE}"
+disable_apparmor = true
+disable_hugetlb_controller = true
+restrict_oom_score_adj = true
+stats_collect_period = 60
+cni.bin_dir = "/usr/lib/cni"
+registry.config_path = "{AGENT}/etc/containerd/certs.d"
+"""
+KUBELET_SETTINGS: Final = {
+    "apiVersion": "kubelet.config.k8s.io/v1beta1",
+    "kind": "KubeletConfiguration",
+    "cgroupDriver": "cgroupfs",
+    "failCgroupV1": False,
+    "oomScoreAdj": 0,
+    # The machines share the host's disk, so only a disk that is really full is a problem.
+    "imageGCHighThresholdPercent": 100,
+    "evictionHard": {"imagefs.available": "50Mi", "nodefs.available": "50Mi"},
+    "volumeStatsAggPeriod": "15s",
+}
+HOUSEKEEPING_ARGUMENT: Final = "housekeeping-interval=30s"
 # The kubelet writes these if they differ, but they belong to the host's kernel.
 _SHADOWED_SYSCTLS: Final = {
     "vm/overcommit_memory": 1,
@@ -52,33 +85,12 @@ def write_containerd_config() -> Path:
     """Write containerd's configuration, which names the lab's registry, and return its path."""
     directory = AGENT / "etc/containerd"
     mirror = f"http://{socket.gethostbyname(registry.HOST_NAME)}:{registry.PORT}"
-    for name in _MIRRORED_REGISTRIES:
+    for name in MIRRORED_REGISTRIES:
         hosts = directory / "certs.d" / name / "hosts.toml"
         hosts.parent.mkdir(parents=True, exist_ok=True)
         hosts.write_text(f'server = "{mirror}"\n[host."{mirror}"]\n')
-    snapshotters = ("aufs", "btrfs", "devmapper", "zfs")
-    disabled = [
-        "io.containerd.internal.v1.opt",
-        *(f"io.containerd.snapshotter.v1.{name}" for name in snapshotters),
-    ]
     path = directory / "config.toml"
-    path.write_text(f"""version = 2
-root = "{AGENT}/containerd"
-state = "{Path(SOCKET).parent}"
-disabled_plugins = {json.dumps(disabled)}
-
-[grpc]
-address = "{SOCKET}"
-
-[plugins."io.containerd.grpc.v1.cri"]
-sandbox_image = "{PAUSE_IMAGE}"
-disable_apparmor = true
-disable_hugetlb_controller = true
-restrict_oom_score_adj = true
-stats_collect_period = 60
-cni.bin_dir = "/usr/lib/cni"
-registry.config_path = "{directory}/certs.d"
-""")
+    path.write_text(CONTAINERD_CONFIG)
     return path
 
 
@@ -90,23 +102,15 @@ def write_crictl_config() -> None:
 def write_kubelet_config(config: Config) -> Path:
     """Write the kubelet's configuration and return its path."""
     values = {
-        "apiVersion": "kubelet.config.k8s.io/v1beta1",
-        "kind": "KubeletConfiguration",
+        **KUBELET_SETTINGS,
         "staticPodPath": str(MANIFESTS),
         "containerRuntimeEndpoint": f"unix://{SOCKET}",
-        "cgroupDriver": "cgroupfs",
-        "failCgroupV1": False,
         "failSwapOn": False,
-        "oomScoreAdj": 0,
         "resolvConf": "",
         "clusterDNS": [config.cluster_dns],
         "clusterDomain": "cluster.local",
         "fileCheckFrequency": "2s",
         "serializeImagePulls": False,
-        # The machines share the host's disk, so only a disk that is really full is a problem.
-        "imageGCHighThresholdPercent": 100,
-        "evictionHard": {"imagefs.available": "50Mi", "nodefs.available": "50Mi"},
-        "volumeStatsAggPeriod": "15s",
         "authentication": {"x509": {"clientCAFile": f"{AGENT}/client-ca.crt"}},
         "tlsCertFile": f"{AGENT}/serving-kubelet.crt",
         "tlsPrivateKeyFile": f"{AGENT}/serving-kubelet.key",

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from typing import TYPE_CHECKING, Final
 
 from machines.pods.restore.workload import DATABASE_DIR
@@ -12,18 +13,16 @@ if TYPE_CHECKING:
 _NEW_KILLALL_PATH: Final = "/usr/local/lib/machines-lab/rke2-killall.sh"
 _KILLALL_PATH: Final = "/usr/local/bin/rke2-killall.sh"
 _MARKER_FILE: Final = f"{DATABASE_DIR}/must-survive"
-_FIRST_UNMOUNT: Final = "do_unmount_and_remove /run/k3s\n"
 
 
 def convert_to_old_killall(script: str) -> str:
-    """Return the lab's killall with the behaviour that RKE2's had up to v1.30.3.
+    """Return a killall with the behaviour that RKE2's had up to v1.30.3.
 
     It then also removes every mount in the data directory, even one that it could not unmount.
     """
-    script = script.replace("$MOUNTS && rm", "$MOUNTS\n    rm")
-    return script.replace(
-        _FIRST_UNMOUNT, f'{_FIRST_UNMOUNT}do_unmount_and_remove "$RKE2_DATA_DIR"\n'
-    )
+    script = re.sub(r"(?m)^( *)(umount .*) && rm", r"\1\2\n\1rm", script)
+    unmount_data = r'\g<0>\ndo_unmount_and_remove "$RKE2_DATA_DIR"'
+    return re.sub(r"(?m)^do_unmount_and_remove '?/run/k3s'?$", unmount_data, script)
 
 
 def endanger_database(server: Container) -> None:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import shutil
 from typing import TYPE_CHECKING, Final
 
-from machines import cluster, dirs, lab, provisioning, render, ssh_keys, topology
+from machines import cluster, dirs, lab, provisioning, render, ssh_keys, tarballs, topology
 from machines.build import build_layers
 from machines.container import Container
 from machines.pki import CertificateAuthority, CertificatePair, ClusterPki
@@ -39,7 +39,7 @@ def replace_lost_servers(known_hosts_files: Sequence[Path]) -> None:
             _replace_host_key(path, str(server.machine.address), host_key.public)
     for server in NEW_SERVERS:
         server.wait_for_boot()
-    _configure_keepalived(SURVIVOR)
+    cluster.write_keepalived_files(SURVIVOR, _SERVERS, real_pods=True)
     SURVIVOR.check_output("systemctl", "reload", "keepalived.service")
     for server in NEW_SERVERS:
         _join(server)
@@ -51,25 +51,18 @@ def _replace_host_key(path: Path, address: str, public_key: str) -> None:
     path.write_text("\n".join([*kept, f"{address} {public_key}", ""]))
 
 
-def _configure_keepalived(server: Container) -> None:
-    """Write keepalived's files, with the new servers as its peers."""
-    configuration = render.render_keepalived_conf(server.machine, _SERVERS, real_pods=True)
-    server.write_file("/etc/keepalived/keepalived.conf", configuration)
-    server.write_file(render.CHECK_SCRIPT_PATH, render.render_check_script(), mode=0o755)
-
-
 def _join(server: Container) -> None:
     """Configure and start a new server, and wait until it has joined."""
     token = lab.read_join_token()
-    # The stand-in cannot fetch the certificates and the encryption key from another server.
-    encryption_config = SURVIVOR.read_file(cluster.ENCRYPTION_CONFIG_PATH)
     # Unlike the first server's own settings, the survivor's name a server to join.
     config = render.render_server_config(SURVIVOR.machine, token, real_pods=True)
-    server.write_file(cluster.CONFIG_PATH, config, mode=0o600)
-    cluster.write_rke2_files(server, _read_pki(), token, encryption_config)
-    _configure_keepalived(server)
-    server.check_output("systemctl", "enable", "--now", "keepalived.service")
-    server.check_output("systemctl", "enable", "--now", "--no-block", cluster.SERVER_UNIT)
+    cluster.write_config(server, config)
+    if not tarballs.is_real_rke2():
+        # The stand-in cannot fetch the certificates and the encryption key from another server.
+        encryption_config = SURVIVOR.read_file(cluster.ENCRYPTION_CONFIG_PATH)
+        cluster.write_rke2_files(server, _read_pki(), token, encryption_config)
+    cluster.write_keepalived_files(server, _SERVERS, real_pods=True)
+    cluster.start_server(server)
     cluster.wait_for_active_unit(server, cluster.SERVER_UNIT)
     taint = ("taint", "nodes", server.machine.name, topology.CONTROL_PLANE_TAINT, "--overwrite")
     power_cut.run_kubectl(SURVIVOR, *taint)

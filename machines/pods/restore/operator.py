@@ -32,7 +32,7 @@ _ACTION_TITLE: Final = re.compile(r"Step \d+ of about \d+: (.*)")
 _ACTION_COMMAND: Final = re.compile(r"(?m)^ *(?:run)? +(bash \S.*)$")
 _NEXT_COMMAND: Final = re.compile(r"(?m)^ *next\s+rke2-acceptance restore \w+(.*)$")
 # This is longer than the suite's own waits, so that a failure shows the suite's message.
-_TIMEOUT_SECONDS: Final = 700.0
+_TIMEOUT_SECONDS: Final = 1900.0
 _MAX_ACTIONS: Final = 40
 
 

@@ -20,7 +20,7 @@ spec:
       containers:
         - name: kube-flannel
           image: busybox:1.36
-          command: [nsenter, -t, "1", -m, --, /usr/local/bin/rke2, overlay, {{ quote .Values.global.clusterCIDR }}]
+          command: [nsenter, -t, "1", -m, --, /usr/local/lib/machines-lab/guest-command, overlay, {{ quote .Values.global.clusterCIDR }}]
           resources:
             requests: {cpu: 250m}
           securityContext: {privileged: true}

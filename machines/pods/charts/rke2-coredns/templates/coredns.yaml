@@ -46,7 +46,7 @@ metadata:
   name: rke2-coredns-rke2-coredns
   labels: {k8s-app: kube-dns}
 spec:
-  replicas: 2
+  replicas: {{ .Values.replicas | default 2 }}
   selector:
     matchLabels: {k8s-app: {{ .Values.selector | default "kube-dns" }}}
   template:

@@ -33,7 +33,7 @@ _PRIME_SOURCE: Final = (
     f"{_VERSION_SCRIPT} and {_WORKFLOW} at the last of these tags of {_REPOSITORY}"
 )
 _ANCHORS: Final = {_PUBLIC_SOURCE: "tags", _PRIME_SOURCE: "prime"}
-_ETCD_SETTING: Final = re.compile(r"(?m)^ETCD_VERSION=.*?(v\d+\.\d+\.\d+)")
+_ETCD_SETTING: Final = re.compile(r"(?m)^ETCD_(?:VERSION|IMAGE_TAG)=.*?(v\d+\.\d+\.\d+)")
 _TABLE: Final = re.compile(r"(?m)^releases:\n(?: .*\n)+")
 
 
@@ -59,15 +59,16 @@ def read_etcd(clone: Path, tag: Rke2Version) -> EtcdVersion:
     """Return the version of etcd with which a release was built."""
     match = _ETCD_SETTING.search(run_git(clone, "show", f"{tag}:{_VERSION_SCRIPT}"))
     if match is None:
-        raise SystemExit(f"{_VERSION_SCRIPT} at {tag} has no ETCD_VERSION; update this script")
+        raise SystemExit(f"{_VERSION_SCRIPT} at {tag} names no version of etcd; update this script")
     return EtcdVersion.parse(match[1])
 
 
-def publishes_binaries(clone: Path, tag: Rke2Version) -> bool:
-    """Return whether the release's workflow uploads its binaries to GitHub."""
+def is_public(clone: Path, tag: Rke2Version) -> bool:
+    """Return whether the release's workflow pushes its runtime image to Docker Hub."""
     if not run_git(clone, "ls-tree", str(tag), _WORKFLOW):
         return False
-    return "publish-binary" in run_git(clone, "show", f"{tag}:{_WORKFLOW}")
+    # Its other steps prove nothing: a release for Prime may also create a page on GitHub.
+    return "dockerhub" in run_git(clone, "show", f"{tag}:{_WORKFLOW}")
 
 
 def read_releases(clone: Path, tags: list[Rke2Version]) -> list[ReleaseRange]:
@@ -75,7 +76,7 @@ def read_releases(clone: Path, tags: list[Rke2Version]) -> list[ReleaseRange]:
     rows = []
     published_minors = set()
     for tag in tags:
-        is_published = publishes_binaries(clone, tag)
+        is_published = is_public(clone, tag)
         if is_published:
             published_minors.add(tag.minor)
         # The first releases of v1.30 are public too, but another system uploaded them.

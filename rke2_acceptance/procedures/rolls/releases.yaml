@@ -24,28 +24,31 @@ releases:
   - {first: v1.32.4+rke2r1, last: v1.32.10+rke2r1, etcd: 3.5.21, source: *tags}
   - {first: v1.32.11+rke2r1, last: v1.32.11+rke2r1, etcd: 3.5.25, source: *tags}
   - {first: v1.32.11+rke2r2, last: v1.32.13+rke2r1, etcd: 3.5.26, source: *tags}
-  - {first: v1.32.13+rke2r2, last: v1.32.13+rke2r2, etcd: 3.5.26, prime_only: true, source: *prime}
+  - {first: v1.32.13+rke2r2, last: v1.32.13+rke2r3, etcd: 3.5.26, prime_only: true, source: *prime}
   - {first: v1.33.0+rke2r1, last: v1.33.6+rke2r1, etcd: 3.5.21, source: *tags}
   - {first: v1.33.7+rke2r1, last: v1.33.7+rke2r1, etcd: 3.5.25, source: *tags}
   - {first: v1.33.7+rke2r2, last: v1.33.10+rke2r3, etcd: 3.5.26, source: *tags}
   - {first: v1.33.11+rke2r1, last: v1.33.12+rke2r2, etcd: 3.6.7, source: *tags}
   - {first: v1.33.13+rke2r1, last: v1.33.13+rke2r1, etcd: 3.6.12, source: *tags}
   - {first: v1.33.13+rke2r2, last: v1.33.13+rke2r2, etcd: 3.6.14, source: *tags}
+  - {first: v1.33.13+rke2r3, last: v1.33.13+rke2r3, etcd: 3.6.14, prime_only: true, source: *prime}
   - {first: v1.34.1+rke2r1, last: v1.34.1+rke2r1, etcd: 3.6.4, source: *tags}
   - {first: v1.34.2+rke2r1, last: v1.34.2+rke2r1, etcd: 3.6.5, source: *tags}
   - {first: v1.34.3+rke2r1, last: v1.34.3+rke2r1, etcd: 3.6.6, source: *tags}
   - {first: v1.34.3+rke2r2, last: v1.34.8+rke2r2, etcd: 3.6.7, source: *tags}
   - {first: v1.34.9+rke2r1, last: v1.34.9+rke2r1, etcd: 3.6.12, source: *tags}
-  - {first: v1.34.10+rke2r1, last: v1.34.10+rke2r1, etcd: 3.6.14, source: *tags}
+  - {first: v1.34.10+rke2r1, last: v1.34.13+rke2r1, etcd: 3.6.14, source: *tags}
   - {first: v1.35.0+rke2r1, last: v1.35.0+rke2r1, etcd: 3.6.6, source: *tags}
   - {first: v1.35.0+rke2r2, last: v1.35.5+rke2r2, etcd: 3.6.7, source: *tags}
   - {first: v1.35.6+rke2r1, last: v1.35.6+rke2r1, etcd: 3.6.12, source: *tags}
-  - {first: v1.35.7+rke2r1, last: v1.35.7+rke2r1, etcd: 3.6.14, source: *tags}
+  - {first: v1.35.7+rke2r1, last: v1.35.11+rke2r1, etcd: 3.6.14, source: *tags}
+  - {first: v1.35.12+rke2r1, last: v1.35.12+rke2r1, etcd: 3.6.17, source: *tags}
   - {first: v1.36.0+rke2r1, last: v1.36.1+rke2r2, etcd: 3.6.7, source: *tags}
   - {first: v1.36.2+rke2r1, last: v1.36.2+rke2r1, etcd: 3.6.12, source: *tags}
-  - {first: v1.36.3+rke2r1, last: v1.36.3+rke2r1, etcd: 3.6.14, source: *tags}
-  - {first: v1.36.4+rke2r1, last: v1.36.4+rke2r1, etcd: 3.6.14, source: "scripts/version.sh at commit 6ce1a8019 of https://github.com/rancher/rke2"}
-  - {first: v1.37.1+rke2r1, last: v1.37.1+rke2r1, etcd: 3.7.1, source: "the release notes of v1.37.1+rke2r1, read in a third party's summary"}
+  - {first: v1.36.3+rke2r1, last: v1.36.7+rke2r1, etcd: 3.6.14, source: *tags}
+  - {first: v1.36.8+rke2r1, last: v1.36.8+rke2r1, etcd: 3.6.17, source: *tags}
+  - {first: v1.37.0+rke2r1, last: v1.37.3+rke2r1, etcd: 3.7.1, source: *tags}
+  - {first: v1.37.4+rke2r1, last: v1.37.4+rke2r1, etcd: 3.7.4, source: *tags}
 
 # The version that every member must run before the first one gets a new minor version of etcd.
 etcd_upgrades:

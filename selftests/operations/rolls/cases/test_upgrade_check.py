@@ -42,7 +42,7 @@ def test_every_blocker_and_the_path_are_reported_at_once(player, tmp_path):
         "then": ["upgrade check --to=v1.37.1+rke2r1"],
         "stops": {f"before.{name}": "FAIL" for name in gates},
         "says": [
-            "v1.35.4+rke2r1 -> the latest v1.36, at least v1.36.4+rke2r1 -> v1.37.1+rke2r1",
+            "v1.35.4+rke2r1 -> the latest v1.36, at least v1.36.8+rke2r1 -> v1.37.1+rke2r1",
             "10.99.0.0/16",
             "`traefik`",
             "--accept='before.rejoin=server-3: REASON'",

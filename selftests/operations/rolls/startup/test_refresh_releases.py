@@ -10,8 +10,8 @@ import pytest
 from rke2_acceptance.procedures.rolls.releases import RELEASES_FILE, load_releases
 from selftests.project.tree import ROOT
 
-PUBLIC = "run: make publish-binary"
-PRIME = "run: make publish-image-runtime"
+PUBLIC = "secrets: dockerhub/credentials\nrun: make publish-binary"
+PRIME = "run: make publish-binary"
 
 
 def git(clone, *arguments):
@@ -21,8 +21,8 @@ def git(clone, *arguments):
     subprocess.run(command, env=environment, check=True, capture_output=True)
 
 
-def add_tag(clone, tag, etcd, workflow=PUBLIC):
-    setting = f"ETCD_VERSION=${{ETCD_VERSION:-v{etcd}-k3s1}}\n" if etcd else ""
+def add_tag(clone, tag, etcd, workflow=PUBLIC, variable="ETCD_VERSION"):
+    setting = f"{variable}=${{{variable}:-v{etcd}-k3s1}}\n" if etcd else ""
     (clone / "scripts/version.sh").write_text(setting)
     (clone / ".github/workflows/release.yml").write_text(workflow)
     git(clone, "add", ".")
@@ -74,8 +74,9 @@ def test_new_tags_become_rows_and_the_rest_of_the_file_stays(clone, table, refre
     ]
 
 
-def test_a_tag_corrects_its_row(clone, table, refresh):
-    add_tag(clone, "v1.30.10+rke2r1", "3.5.17")
+@pytest.mark.parametrize("variable", ["ETCD_VERSION", "ETCD_IMAGE_TAG"])
+def test_a_tag_corrects_its_row(clone, table, refresh, variable):
+    add_tag(clone, "v1.30.10+rke2r1", "3.5.17", variable=variable)
 
     refresh()
 
@@ -84,7 +85,7 @@ def test_a_tag_corrects_its_row(clone, table, refresh):
 
 
 @pytest.mark.parametrize(
-    ("tag", "error"), [("v1.90.0+rke2r1", "has no ETCD_VERSION"), ("v2.0", "git fetch --tags")]
+    ("tag", "error"), [("v1.90.0+rke2r1", "names no version"), ("v2.0", "git fetch --tags")]
 )
 def test_a_clone_that_cannot_be_understood_changes_nothing(clone, table, refresh, tag, error):
     add_tag(clone, tag, etcd=None)

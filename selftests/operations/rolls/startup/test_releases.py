@@ -39,9 +39,9 @@ def test_the_rows_are_in_order_and_have_sources():
         ("33.11-rc1+rke2r1", "3.6.7"),
         ("34.0", "3.6.4"),
         ("36.1+rke2r2", "3.6.7"),
-        ("36.99", "3.6.14"),
+        ("36.99", "3.6.17"),
         ("37.0", "3.7.1"),
-        ("40.0", "3.7.1"),
+        ("40.0", "3.7.4"),
         ("28.1", "3.5.9"),
     ],
 )
@@ -58,9 +58,9 @@ def test_the_etcd_of_a_release(release, etcd):
         ("33.7+rke2r2", "34.5", []),
         ("32.5", "33.11", ["32.13"]),
         ("32.5", "33.10", []),
-        ("36.1", "37.1", ["36.4"]),
+        ("36.1", "37.1", ["36.8"]),
         ("36.2", "37.1", []),
-        ("31.4", "35.7", ["32.13", "33.13+rke2r2", "34.10"]),
+        ("31.4", "35.7", ["32.13", "33.13+rke2r2", "34.13"]),
     ],
 )
 def test_the_path_to_a_target(current, target, steps):
@@ -73,7 +73,7 @@ def test_the_path_to_a_target(current, target, steps):
 def test_a_step_is_the_latest_patch_unless_a_later_one_is_known_to_be_unsuitable():
     assert RELEASES.plan_path(version("31.4"), version("36.3"), None)[::3] == [
         "v1.32.13+rke2r1",
-        "the latest v1.35, at least v1.35.7+rke2r1",
+        "the latest v1.35, at least v1.35.12+rke2r1",
     ]
     assert RELEASES.plan_path(version("35.1"), version("36.4"), None) == ["v1.36.4+rke2r1"]
 
@@ -94,7 +94,12 @@ def test_every_step_of_every_path_is_allowed():
 
 @pytest.mark.parametrize(
     ("public", "prime"),
-    [("30.14+rke2r2", "30.14+rke2r4"), ("31.14", "31.14+rke2r2"), ("32.13", "32.13+rke2r2")],
+    [
+        ("30.14+rke2r2", "30.14+rke2r4"),
+        ("31.14", "31.14+rke2r2"),
+        ("32.13", "32.13+rke2r2"),
+        ("33.13+rke2r2", "33.13+rke2r3"),
+    ],
 )
 def test_only_public_releases_are_advised(public, prime):
     assert RELEASES.is_prime_only(version(prime))

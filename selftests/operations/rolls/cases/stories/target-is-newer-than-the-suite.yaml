@@ -5,4 +5,4 @@ always:
 then:
   - {run: upgrade before --to=v1.38.0+rke2r1, exit: 1}
   - "upgrade before --to=v1.38.0+rke2r1 --accept='before.known-release: the notes were read'"
-says: [the suite knows RKE2 only up to v1.37.1+rke2r1]
+says: [the suite knows RKE2 only up to v1.37.4+rke2r1]

@@ -16,7 +16,8 @@ from rke2_acceptance.cluster.queries.commands import RKE2
 from rke2_acceptance.cluster.queries.findings import Finding, Fix, combine_findings
 from rke2_acceptance.cluster.queries.host.clocks import build_clock_request, read_clock_skew
 from rke2_acceptance.cluster.queries.host.files import quote_path
-from rke2_acceptance.cluster.queries.query import DryRunClient, or_unknown
+from rke2_acceptance.cluster.queries.kube.nodes import Nodes
+from rke2_acceptance.cluster.queries.query import DryRunClient, or_unknown, run_query
 from rke2_acceptance.cluster.queries.results import Unknown, require_known
 from rke2_acceptance.cluster.transport.routes import list_logins
 from rke2_acceptance.common.messages.text import format_age, sanitize
@@ -28,6 +29,9 @@ from rke2_acceptance.components.etcd.snapshot_files import (
 )
 from rke2_acceptance.components.etcd.snapshots import Snapshots
 from rke2_acceptance.components.nodes.installation import Installation, normalize_version
+from rke2_acceptance.components.nodes.setting_keys import get_value
+from rke2_acceptance.components.nodes.setting_values import reduce_settings, value_satisfies
+from rke2_acceptance.components.nodes.startup import Startup
 from rke2_acceptance.components.restore_drill.snapshot import get_bastion_snapshot_dir
 from rke2_acceptance.drills.placeholders import make_placeholder
 from rke2_acceptance.operations.roll_checks.maintenance import format_advice
@@ -54,7 +58,8 @@ _MAX_LOCATION_LENGTH: Final = 500
 
 # The path ends up in commands that the operator copies, so it may contain only plain characters.
 _PATH: Final = re.compile(r"/[\w./@+-]*/\w[\w.@+-]*-(?P<taken>\d{10})(?:\.zip)?", re.ASCII)
-_SCHEDULED_PREFIX: Final = "etcd-snapshot-"
+_RETENTION_KEY: Final = "etcd-snapshot-name"
+_DEFAULT_RETENTION_PREFIX: Final = "etcd-snapshot"
 
 
 class Location(NamedTuple):
@@ -408,16 +413,25 @@ def _find_snapshot_before(roll: RollContext) -> Query[tuple[LocalSnapshot | None
     """Return the newest on-demand snapshot if it may be used, or else the reason why none may."""
     cluster, limit = roll.cluster, roll.limits.roll_start_max_age
     replaced = _list_replaced_nodes(roll)
-    (listed, unknown), metrics = yield (
-        _list_snapshots(roll, _list_sources(roll)),
+    sources = _list_sources(roll)
+    (listed, unknown), prefixes, metrics = yield (
+        _list_snapshots(roll, sources),
+        {node.name: or_unknown(_list_retention_prefixes(roll, node)) for node in sources},
         {
             node.name: or_unknown(read_api_metrics(cluster, node))
             for node in cluster.api_servers
             if node.name not in replaced
         },
     )
-    # Retention deletes scheduled snapshots, possibly before a rollback needs one.
-    newest = next((item for item in listed if not item.name.startswith(_SCHEDULED_PREFIX)), None)
+    newest = None
+    passed_over = []
+    for item in listed:
+        # Retention may delete a snapshot before a rollback needs it.
+        if not _has_prefix(item.name, require_known(prefixes[item.node])):
+            newest = item
+            break
+        if not item.name.startswith(_DEFAULT_RETENTION_PREFIX):
+            passed_over.append(f"retention deletes {item.name}, because of `{_RETENTION_KEY}`")
     expected = f"expected one from the last {format_age(limit)}"
     if newest is None:
         observed = "there is no on-demand snapshot"
@@ -436,10 +450,27 @@ def _find_snapshot_before(roll: RollContext) -> Query[tuple[LocalSnapshot | None
     finding = Finding(
         observed,
         expected=expected,
-        details=[f"{newest.name} on {newest.node}"] if newest else [],
+        details=[f"{newest.name} on {newest.node}"] if newest else passed_over[:1],
         hint=Fix(_format_save_command(roll, "pre")),
     )
     return None, combine_findings([finding] if listed or not unknown else [], unknown)
+
+
+def _list_retention_prefixes(roll: RollContext, node: Node) -> Query[list[str]]:
+    """Return how the names begin that the server's retention deletes, now or after its restart."""
+    startup, nodes = yield (
+        roll.query(Startup).settings.subquery(node),
+        or_unknown(roll.query(Nodes).via_api.subquery()),
+    )
+    registered = None if isinstance(nodes, Unknown) else nodes.find_node(node.name)
+    running = reduce_settings(registered.read_settings()) if registered else {}
+    configured = (get_value(values, _RETENTION_KEY) for values in (startup.values, running))
+    return [_DEFAULT_RETENTION_PREFIX, *filter(None, configured)]
+
+
+def _has_prefix(name: str, prefixes: Sequence[str]) -> bool:
+    """Return whether the name begins with one of these values. RKE2 requires no dash after it."""
+    return any(value_satisfies(prefix, name.startswith) for prefix in prefixes)
 
 
 def _list_sources(roll: RollContext) -> list[Node]:
@@ -520,11 +551,14 @@ def _verify(roll: RollContext, snapshot: LocalSnapshot, prefix: str) -> Query[Fi
 
 
 def _format_save_command(roll: RollContext, prefix: str) -> str:
-    """Return the advice to take a snapshot with a name such as `pre-upgrade`."""
+    """Return the advice to take a snapshot that retention keeps, such as `pre-upgrade`."""
     node = _list_sources(roll)[0]
     if prefix == "post":
         # A rebuilt server has no snapshot yet, which the health checks would report.
         replaced = _list_replaced_nodes(roll)
         node = next((other for other in roll.cluster.etcd_nodes if other.name in replaced), node)
-    command = f"sudo {RKE2} etcd-snapshot save --name {prefix}-{roll.state.kind}"
-    return format_advice(roll.cluster, node, command)
+    name = f"{prefix}-{roll.state.kind}"
+    prefixes = run_query(roll.client, or_unknown(_list_retention_prefixes(roll, node)))
+    if not isinstance(prefixes, Unknown) and _has_prefix(f"{name}-{node.name}-", prefixes):
+        name = f"keep-{name}"
+    return format_advice(roll.cluster, node, f"sudo {RKE2} etcd-snapshot save --name {name}")

@@ -60,6 +60,25 @@ def test_the_snapshot_must_be_on_demand_recent_and_intact(lab):
     assert check(lab).verdicts[GATES[0]] == "PASS"
 
 
+@pytest.mark.parametrize("state", ["running", "pending", "both"])
+def test_the_advice_avoids_the_prefix_that_retention_deletes(lab, state):
+    setting = "etcd-snapshot-name: pre\n"
+    files = lab.lab.world.hosts["rke-cp01"].files
+    drop_in = "/etc/rancher/rke2/config.yaml.d/20-site.yaml"
+    if state == "pending":
+        files.add_file(drop_in, setting.encode(), 0o600)
+    else:
+        lab.apply(fault("config-on-servers", text=setting))
+    if state == "running":
+        files.remove(drop_in)
+    name = save(lab, "rke-cp01")
+    failure = check(lab).failures[GATES[0]]
+    assert f"retention deletes {name}" in failure
+    assert "--name keep-pre-upgrade" in failure
+    save(lab, "rke-cp01", age=20, prefix="keep-pre-upgrade")
+    assert check(lab).verdicts[GATES[0]] == "PASS"
+
+
 def test_with_a_token_the_snapshot_is_verified_in_full(lab, tmp_path):
     world = lab.lab.world
     content = build_snapshot(world, world.etcd[0])

@@ -48,14 +48,20 @@ SAVED = {
 FACTS = {"snapshot": SAVED, "versions": {S2: OLD}}
 
 
+@pytest.fixture(autouse=True)
+def retention_of_the_advice(monkeypatch):
+    """Let the advice to save a snapshot find the default retention without a cluster."""
+    monkeypatch.setattr(snapshots, "run_query", lambda _client, _query: ["etcd-snapshot"])
+
+
 def build_snapshot(name=NAME, age=0.0, upload=None):
     return snapshots.LocalSnapshot(S1, f"/snapshots/{name}", NOW, time.time() - age, upload)
 
 
-def build_listing(*listed, unknown=(), api_age=10**9):
-    """Return the snapshots on the servers, and when an API server started."""
+def build_listing(*listed, unknown=(), api_age=10**9, prefixes=("etcd-snapshot",)):
+    """Return the snapshots on the servers, what retention deletes, and an API server's start."""
     metrics = [SimpleNamespace(started=time.time() - api_age)]
-    return (list(listed), list(unknown)), {S2: metrics}
+    return (list(listed), list(unknown)), {S1: prefixes}, {S2: metrics}
 
 
 @pytest.mark.parametrize(
@@ -82,6 +88,21 @@ def test_a_roll_opens_only_with_a_recent_intact_snapshot(snapshot, api_age, file
 def test_snapshots_that_cannot_be_listed_are_inconclusive(check):
     with pytest.raises(InconclusiveError, match="no answer"):
         run_check(check(build_context(None)), build_listing(unknown=["no answer"]))
+
+
+@pytest.mark.parametrize(
+    ("prefix", "expected"),
+    [("pre-upgrade", "retention deletes"), ("pre", "retention deletes"), ("upgrade", "")],
+)
+def test_a_snapshot_that_retention_deletes_does_not_count(prefix, expected):
+    answers = [build_listing(build_snapshot(), prefixes=[prefix]), (INTACT, "token")]
+    assert_check(snapshots.check_snapshot_before(build_context(None)), answers, expected)
+
+
+def test_a_snapshot_whose_retention_is_unknown_is_inconclusive():
+    check = snapshots.check_snapshot_before(build_context(None))
+    with pytest.raises(InconclusiveError, match="no answer"):
+        run_check(check, build_listing(build_snapshot(), prefixes=NO_ANSWER))
 
 
 def test_a_snapshot_whose_token_is_unknown_is_inconclusive():

@@ -120,7 +120,7 @@ def _join_server(world: World, host: Host, join_index: int) -> None:
     layout, machine = world.layout, host.machine
     since = world.seed.created_at - timedelta(minutes=40 - 6 * min(join_index, 4))
     started = since + timedelta(seconds=48)
-    host.processes |= UNIT_PROCESSES | get_static_pod_processes(host)
+    host.processes |= UNIT_PROCESSES | get_static_pod_processes(world, host)
     host.certificate_names = layout.list_certificate_names(machine)
     if layout.has(Part.KEEPALIVED) and machine.has_api_server:
         host.vrrp = VrrpSettings(provision.get_vrrp_priority(layout, machine))

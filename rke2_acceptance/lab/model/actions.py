@@ -30,7 +30,7 @@ def start_unit(world: World, host: Host, name: str) -> None:
     if name == KEEPALIVED_UNIT:
         host.has_stale_vip = False
     elif name == SERVER_UNIT:
-        host.processes |= servers.UNIT_PROCESSES | servers.get_static_pod_processes(host)
+        host.processes |= servers.UNIT_PROCESSES | servers.get_static_pod_processes(world, host)
     elif name == AGENT_UNIT:
         host.processes |= servers.AGENT_PROCESSES
     if name == layers.get_rke2_unit(host) and host.name in world.faults.stalled_starts:

@@ -25,6 +25,7 @@ class Rke2Installation:
         previous: The version that ran when the binary was last replaced, if it ever was.
         has_new_binary: Whether the binary was replaced after RKE2 last finished starting.
         replaces_pods: Whether the next start replaces the static pods, as a restart does.
+        is_preparing: Whether a start has opened the supervisor's port, but serves nothing yet.
         start_count: How often RKE2 was started, which gives each process another PID.
         api_started_at: When the API server started, or None if it has run from the beginning.
     """
@@ -37,6 +38,7 @@ class Rke2Installation:
     previous: str | None = None
     has_new_binary: bool = False
     replaces_pods: bool = False
+    is_preparing: bool = False
     start_count: int = 0
     api_started_at: datetime | None = None
 

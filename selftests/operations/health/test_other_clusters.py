@@ -108,6 +108,46 @@ def test_a_problem_of_an_example_is_found(lab, case):
     assert expected.items() <= {(row.code, row.level.value) for row in result.findings}
 
 
+@pytest.mark.parametrize(("joined", "level"), [("now-30m", "WARN"), ("now-7d", "FAIL")])
+def test_a_server_of_the_runbook_may_await_its_first_snapshot_too(lab, joined, level):
+    result = lab.run("H5", *without_snapshots("rke-cp02", joined))
+    assert result.levels == {"H5.overdue rke-cp02": level}
+
+
+@pytest.mark.parametrize("has_others", [False, True])
+def test_the_file_of_an_unfinished_save_is_no_snapshot(lab, has_others):
+    name = "etcd-snapshot-solo-1799420400.part"
+    partial = put(
+        "ETCDSnapshotFile",
+        f"local-{name}",
+        {"labels": {STORAGE: "solo"}},
+        spec={"snapshotName": name, "nodeName": "solo", "location": f"file:///snapshots/{name}"},
+        status={"size": "1Mi", "readyToUse": True, "creationTime": timestamp(minutes=0)},
+    )
+    changes = () if has_others else without_snapshots("solo", "now-7d")
+    result = lab.run("H5", *changes, partial, example="single-server")
+    assert result.codes == (set() if has_others else {"H5.overdue"})
+
+
+@pytest.mark.thorough
+@pytest.mark.parametrize(
+    ("setting", "is_upgraded", "is_missed"),
+    [
+        ("cloud-provider-name: external", True, False),
+        ("cloud-provider-name: external", False, True),
+        ("debug: false", True, True),
+    ],
+)
+def test_a_release_may_leave_the_cloud_controller_to_the_provider(
+    lab, setting, is_upgraded, is_missed
+):
+    upgrade = fault("node-upgraded", node="rke-cp01", version="v1.36.8+rke2r1")
+    removal = delete("Pod", namespace="kube-system", name="cloud-controller-manager-rke-cp01")
+    changes = [upgrade] * is_upgraded + [removal] * is_missed
+    result = lab.run("H17", fault("config-on-servers", text=setting), *changes)
+    assert ("H17.static-pod" in result.codes) is is_missed
+
+
 def test_a_recent_upload_counts_as_a_copy(lab):
     assert lab.run("H6", upload(hours=1), USES_S3, example="single-server").findings == []
 

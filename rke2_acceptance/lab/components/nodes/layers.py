@@ -3,12 +3,14 @@
 `servers` takes them with delays in between, and `start_at_once` takes them immediately.
 """
 
+import re
 from collections.abc import Iterable
 from datetime import datetime
 
 from rke2_acceptance.cluster.inventory.parts import Part
 from rke2_acceptance.lab.api.objects import KubeObject
 from rke2_acceptance.lab.cluster.pod_status import get_container_statuses
+from rke2_acceptance.lab.components.etcd.listeners import read_settings
 from rke2_acceptance.lab.components.pods.objects import build_pod, derive_manifest_hash
 from rke2_acceptance.lab.components.rolls import charts, registry
 from rke2_acceptance.lab.contents.stock_settings import STOCK_SETTINGS
@@ -16,9 +18,15 @@ from rke2_acceptance.lab.contents.workloads import Workloads
 from rke2_acceptance.lab.model.filesystem import FileEntry, FileType
 from rke2_acceptance.lab.model.host import Host
 from rke2_acceptance.lab.model.layout import MachineRole
-from rke2_acceptance.lab.model.versions import get_bundled_etcd_version, get_static_pod_image
+from rke2_acceptance.lab.model.versions import (
+    get_bundled_etcd_version,
+    get_static_pod_image,
+    parse_version,
+)
 from rke2_acceptance.lab.model.world import AGENT_UNIT, SERVER_UNIT, World
 
+CLOUD_CONTROLLER = "cloud-controller-manager"
+_EXTERNAL_PROVIDER = re.compile(r"cloud-provider-name\W+external\b")
 _MANIFEST = """\
 apiVersion: v1
 kind: Pod
@@ -79,10 +87,19 @@ def list_static_pods(world: World, host: Host) -> list[str]:
         "kube-apiserver": machine.runs_api_server,
         "kube-controller-manager": machine.runs_api_server,
         "kube-scheduler": machine.runs_api_server,
-        "cloud-controller-manager": machine.role is MachineRole.CONTROL_PLANE,
+        CLOUD_CONTROLLER: runs_cloud_controller(world, host),
         "kube-proxy": world.layout.has(Part.KUBE_PROXY),
     }
     return [name for name in is_present if is_present[name]]
+
+
+def runs_cloud_controller(world: World, host: Host) -> bool:
+    """Return whether the running version starts RKE2's own cloud controller on the node."""
+    if host.machine.role is not MachineRole.CONTROL_PLANE:
+        return False
+    release = parse_version(host.rke2.process)[1:3]
+    yields_to_provider = (36, 6) <= release < (37, 0) or release >= (37, 2)
+    return not (yields_to_provider and _EXTERNAL_PROVIDER.search(read_settings(world, host)))
 
 
 def needs_new_pods(host: Host) -> bool:
@@ -180,6 +197,10 @@ def report_kubelet_version(world: World, host: Host) -> None:
 def run_new_pods(world: World, host: Host, now: datetime) -> None:
     """Run the static pods of the running version, and report them and the kubelet to the API."""
     write_manifests(world, host)
+    if not runs_cloud_controller(world, host):
+        host.files.remove(_get_manifest_path(host, CLOUD_CONTROLLER))
+        host.processes.discard(CLOUD_CONTROLLER)
+        world.get_host_store(host).delete("Pod", "kube-system", f"{CLOUD_CONTROLLER}-{host.name}")
     for name in list_static_pods(world, host):
         run_static_pod(world, host, name, host.rke2.process, now)
     report_kubelet_version(world, host)

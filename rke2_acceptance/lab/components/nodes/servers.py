@@ -7,7 +7,8 @@ from dataclasses import replace
 from functools import partial
 
 from rke2_acceptance.lab.components.etcd import membership
-from rke2_acceptance.lab.components.nodes import layers
+from rke2_acceptance.lab.components.nodes import layers, passwd
+from rke2_acceptance.lab.contents import node_passwords
 from rke2_acceptance.lab.model import journal
 from rke2_acceptance.lab.model.host import Host
 from rke2_acceptance.lab.model.injected_faults import RejoinOutcome, RepeatedLogLine
@@ -23,6 +24,10 @@ API_PROCESSES = frozenset(
 )
 STATIC_POD_PROCESSES = API_PROCESSES | {"etcd", "kube-proxy"}
 AGENT_PROCESSES = frozenset({"kubelet", "containerd", "kube-proxy"})
+_PASSWORD_REJECTED = (
+    'level=info msg="Waiting to retrieve agent configuration; server is not ready: '
+    'Node password rejected, duplicate hostname or contents of the password file may not match"'
+)
 
 
 def list_drop_in_paths(host: Host, unit: str) -> list[str]:
@@ -47,11 +52,13 @@ async def run_start_preconditions(world: World, host: Host, unit: str) -> bool:
     return True
 
 
-def get_static_pod_processes(host: Host) -> frozenset[str]:
+def get_static_pod_processes(world: World, host: Host) -> frozenset[str]:
     """Return the static pods of a server, which depend on its roles."""
     # Only the cloud controller manager also runs on a server without an API server.
-    processes = {"cloud-controller-manager", "kube-proxy"}
+    processes = {layers.CLOUD_CONTROLLER, "kube-proxy"}
     processes |= API_PROCESSES if host.machine.has_api_server else set()
+    if not layers.runs_cloud_controller(world, host):
+        processes.remove(layers.CLOUD_CONTROLLER)
     return frozenset(processes | {"etcd"} if host.machine.has_etcd else processes)
 
 
@@ -74,6 +81,10 @@ def start_rke2_agent(world: World, host: Host) -> asyncio.Task[int]:
     async def start() -> int:
         await _replace_runtime(world, host)
         await _stall_if_failing(world, host)
+        # The agent keeps trying and does not exit. A server would start in spite of this.
+        while node_passwords.is_rejected(world, host):
+            journal.write_journal_entry(world, host, AGENT_UNIT, _PASSWORD_REJECTED)
+            await world.timeline.sleep(world.delays.server_restart)
         host.processes |= AGENT_PROCESSES
         await world.timeline.sleep(world.delays.server_ready)
         layers.run_new_pods(world, host, world.now(host))
@@ -114,6 +125,7 @@ def cancel_start(host: Host) -> None:
     if host.jobs.server_start_task is not None:
         host.jobs.server_start_task.cancel()
         host.jobs.server_start_task = None
+    host.rke2.is_preparing = False
 
 
 def stop_rke2_server(world: World, host: Host) -> None:
@@ -142,6 +154,7 @@ async def _restart_until_started(world: World, host: Host) -> int:
         host.units[SERVER_UNIT] = replace(unit, sub="auto-restart", result="exit-code", pid=0)
         await world.timeline.sleep(world.delays.server_restart)
         host.units[SERVER_UNIT] = replace(unit, sub="start", restarts=unit.restarts + 1)
+        _log_systemd_message(world, host, "Starting {}...")
     return 0
 
 
@@ -153,6 +166,10 @@ async def _start_once(world: World, host: Host) -> bool:
         partial(journal.write_rke2_journal_entry, world, host),
     )
     log("info", f"Starting rke2 {host.rke2.process} (c4f306e6)")
+    if error := passwd.find_start_error(world, host):
+        log("fatal", error)
+        return False
+    passwd.write_from_settings(world, host)
     if needs_new_pods := layers.needs_new_pods(host):
         await _replace_runtime(world, host)
     await _stall_if_failing(world, host)
@@ -162,12 +179,14 @@ async def _start_once(world: World, host: Host) -> bool:
         # Without a database, RKE2 assumes a rejoin and stops the static pods first.
         host.processes -= STATIC_POD_PROCESSES
     host.processes |= UNIT_PROCESSES
+    host.rke2.is_preparing = True
     log("error", "Sending HTTP/2.0 503 response to 127.0.0.1:47170: starting")
     if needs_new_pods:
         layers.write_manifests(world, host, only=["etcd"])
         host.processes -= STATIC_POD_PROCESSES
         await timeline.sleep(delays.static_pod_replacement)
     await timeline.sleep(delays.etcd_start)
+    host.rke2.is_preparing = False
     if host.name in world.faults.start_failure_nodes:
         log("fatal", "starting kubernetes: preparing server: failed to start")
         return False
@@ -183,7 +202,7 @@ async def _start_once(world: World, host: Host) -> bool:
         layers.run_new_pods(world, host, world.now(host))
     elif "kube-apiserver" not in host.processes:
         host.rke2.api_started_at = world.now(host)
-    host.processes |= get_static_pod_processes(host)
+    host.processes |= get_static_pod_processes(world, host)
     log("info", "Kube API server is now running")
     if world.faults.rejoin_outcomes.get(host.name) is RejoinOutcome.NEVER_READY:
         await timeline.sleep(math.inf)

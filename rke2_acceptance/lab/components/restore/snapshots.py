@@ -19,6 +19,7 @@ from rke2_acceptance.lab.api.objects import (
 )
 from rke2_acceptance.lab.components.etcd import database, stored_objects
 from rke2_acceptance.lab.components.etcd.etcd import EtcdCluster
+from rke2_acceptance.lab.components.nodes import passwd
 from rke2_acceptance.lab.model import journal
 from rke2_acceptance.lab.model.filesystem import FileError, FileType
 from rke2_acceptance.lab.model.injected_faults import SnapshotSaveOutcome
@@ -50,7 +51,7 @@ def build_snapshot_of(
     world: World, objects: list[KubeObject], state: dict[bytes, database.Entries] | None = None
 ) -> bytes:
     """Return the content of a snapshot with these objects, and these buckets of etcd's state."""
-    files = stored_objects.list_bootstrap_files(world.pki)
+    files = stored_objects.list_bootstrap_files(world.pki) | {"PasswdFile": passwd.render(world)}
     plaintext = stored_objects.format_bootstrap_data(files, world.seed.created_at)
     bootstrap = stored_objects.encrypt_bootstrap_data(plaintext, world.seed.join_secret)
     records = [database.build_record(2, *bootstrap)]
@@ -125,6 +126,8 @@ async def run_etcd_snapshot(call: Invocation, arguments: list[str]) -> int:
             f"connect: connection refused"
         )
         return journal.fail_with_fatal_log(call, f"failed to get CA certs: {reason}")
+    if call.host.rke2.is_preparing:
+        return journal.fail_with_fatal_log(call, "failed to get CA certs: starting")
     if verb == "save":
         return save_snapshot(call, options.get("--name") or "on-demand", call.world.now(call.host))
     for name in names:

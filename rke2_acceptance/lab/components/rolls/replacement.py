@@ -247,7 +247,7 @@ def _register_again(world: World, host: Host) -> None:
     if host.name not in world.maintenance.removed_objects:
         return
     if host in world.control_planes:
-        host.processes |= servers.UNIT_PROCESSES | servers.get_static_pod_processes(host)
+        host.processes |= servers.UNIT_PROCESSES | servers.get_static_pod_processes(world, host)
     else:
         host.processes |= servers.AGENT_PROCESSES
     if not host.has_foreign_certificate:

@@ -79,6 +79,8 @@ async def run_secrets_encrypt(call: Invocation, arguments: list[str]) -> int:
             'failed to get CA certs: Get "https://127.0.0.1:9345/cacerts": dial tcp '
             "127.0.0.1:9345: connect: connection refused",
         )
+    if host.rke2.is_preparing:
+        return journal.fail_with_fatal_log(call, "failed to get CA certs: starting")
     if not world.is_api_ready(host):
         error = "secret-encrypt error ID 59737"
         journal.write_rke2_journal_entry(world, host, "error", f"{error}: runtime core not ready")

@@ -136,8 +136,7 @@ def _check_newest(
 
 def _awaits_first_snapshot(ctx: HealthContext, node: Node) -> bool:
     """Return whether the server joined too recently for its schedule to have come round."""
-    # The runbook takes a snapshot during the bring-up, so its servers always have one.
-    if ctx.cluster.has(Part.RUNBOOK_SITE) or not (registered := get_nodes(ctx).get(node.name)):
+    if not (registered := get_nodes(ctx).get(node.name)):
         return False
     return ctx.now - registered.metadata.exists_since < _get_max_age(ctx, node)
 

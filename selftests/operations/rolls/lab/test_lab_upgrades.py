@@ -3,6 +3,7 @@
 import asyncio
 import json
 import re
+from dataclasses import replace
 
 import pytest
 import yaml
@@ -53,6 +54,32 @@ async def test_the_installer_replaces_only_the_binary(lab):
     assert [layer for layer, is_new in read_layers(lab.world, "rke-cp01").items() if is_new] == [
         "binary"
     ]
+
+
+@pytest.mark.parametrize(("version", "is_kept"), [("36.5", True), ("36.6", False), ("37.1", True)])
+@live_test(phase="g")
+async def test_an_external_provider_replaces_the_cloud_controller(lab, version, is_kept):
+    host = lab.world.hosts["rke-cp01"]
+    host.files.add_file("/etc/rancher/rke2/config.yaml.d/a.yaml", b"cloud-provider-name: external")
+    install = INSTALL.replace(NEW, f"v1.{version}+rke2r1")
+    await lab.run_checked(host.name, f"{install} && sudo -n systemctl restart rke2-server")
+
+    pod = lab.world.objects.peek("Pod", "kube-system", f"cloud-controller-manager-{host.name}")
+    manifest = f"{DATA}/agent/pod-manifests/cloud-controller-manager.yaml"
+    assert (bool(pod), host.files.exists(manifest)) == (is_kept, is_kept)
+
+
+@live_test(phase="g")
+async def test_a_starting_supervisor_refuses_the_status_of_encryption(lab):
+    host, status = lab.world.hosts["rke-cp01"], "sudo -n rke2 secrets-encrypt status"
+    lab.world.delays = replace(lab.world.delays, etcd_start=3600)
+    await lab.run_checked(host.name, "sudo -n systemctl restart --no-block rke2-server")
+    while "supervisor" not in host.processes:
+        await lab.world.timeline.sleep(1)
+
+    output = await lab.run_checked(host.name, f"{status} 2>&1; echo $?")
+
+    assert output.strip().endswith('msg="Error: failed to get CA certs: starting"\n1')
 
 
 # At a faster pace, a busy machine makes the restart outlast the node's grace period.

@@ -14,7 +14,7 @@ from rke2_acceptance.cluster.queries.results import Unknown, excerpt
 from rke2_acceptance.cluster.transport.adaptation import remove_sudo, replace_paths
 from rke2_acceptance.common.findings.repairs import Edit, Effect
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
-from rke2_acceptance.common.messages.text import format_first_names, sanitize
+from rke2_acceptance.common.messages.text import format_age, format_first_names, sanitize
 from rke2_acceptance.components.nodes.killall import format_killall_command
 from rke2_acceptance.components.nodes.listeners import ETCD_PEER_PORT
 from rke2_acceptance.components.nodes.start_rules.server_url import split_url
@@ -30,7 +30,11 @@ from rke2_acceptance.operations.diagnosis.examination.log_reader import (
 from rke2_acceptance.operations.diagnosis.examination.other_end import Refusal, find_refusal
 from rke2_acceptance.operations.diagnosis.examination.pod_reduction import reduce_topic
 from rke2_acceptance.operations.diagnosis.examination.recurring import find_recurring_node_line
-from rke2_acceptance.operations.diagnosis.examination.reduction import Strength, find_decisive_lines
+from rke2_acceptance.operations.diagnosis.examination.reduction import (
+    Strength,
+    find_decisive_lines,
+    measure_recovery,
+)
 from rke2_acceptance.operations.diagnosis.step_rules import Situation, filter_repair
 from rke2_acceptance.records.applylog.explanations import Explanation
 
@@ -87,6 +91,8 @@ def explain_node(node: Node, evidence: Evidence, topic: Topic | None = None) -> 
         causes = evidence.host.causes
         suspicion = _suspect_findings(causes) if causes else Suspicion()
         examined = [*map(_describe_finding, causes[1:_MAX_VIOLATIONS]), *evidence.host.observations]
+    elif topic is Topic.RESTARTS and lines and (recovery := _describe_recovery(evidence)):
+        suspicion = Suspicion(recovery)
     else:
         # The ports are not reported here, so the repair must not refer to them.
         without_ports = replace(evidence, ports={}, has_blocked_port=False)
@@ -122,6 +128,17 @@ def explain_node(node: Node, evidence: Evidence, topic: Topic | None = None) -> 
         fix=filter_repair(steps, situation),
         is_conclusive=has_host_cause or any(line.strength < Strength.SYMPTOM for line in lines),
     )
+
+
+def _describe_recovery(evidence: Evidence) -> str:
+    """Return how long RKE2 has run since its crash loop, or "" if that may not have ended."""
+    result = evidence.logs[Log.JOURNAL]
+    if result is None or not evidence.state.has_started:
+        return ""
+    uptime = measure_recovery(read_log(Log.JOURNAL, result), evidence.now)
+    if uptime is None:
+        return ""
+    return f"the quoted error, which has ended: RKE2 has run for {format_age(uptime)} since"
 
 
 def _must_not_join_yet(node: Node, evidence: Evidence) -> bool:
@@ -253,7 +270,7 @@ def _list_suspicions(
     if evidence.host.causes:
         yield _suspect_findings(evidence.host.causes)
     # A node reports every refusal of its password in the same words, whatever the server's reason.
-    if cause and cause.if_password_is_not_stored:
+    if cause and cause.name == "node-password":
         yield from _explain_rejected_password(evidence, refusal)
     if best and cause and best.strength < Strength.SYMPTOM and not is_weak:
         yield _test_line(best, evidence)
@@ -331,9 +348,6 @@ def _test_line(line: DecisiveLine, evidence: Evidence) -> Suspicion:
         line = replace(line, cause=get_cause(line.cause.if_ports_are_open))
     if line.cause and line.cause.if_member_runs and evidence.is_member_running:
         name = line.cause.if_member_runs if line.log is Log.JOURNAL else "etcd-member-runs"
-        line = replace(line, cause=get_cause(name))
-    if line.cause and line.cause.if_password_is_not_stored and evidence.lacks_password_secret:
-        name = line.cause.if_password_is_not_stored
         line = replace(line, cause=get_cause(name))
     unit = evidence.state.unit.name.removesuffix(".service")
     suspicion = interpret_line(line, unit)

@@ -16,7 +16,7 @@ from rke2_acceptance.operations.diagnosis.examination.pod_reduction import (
     reduce_pod_log,
     reduce_topic,
 )
-from rke2_acceptance.operations.diagnosis.examination.reduction import Strength
+from rke2_acceptance.operations.diagnosis.examination.reduction import Strength, measure_recovery
 from selftests.operations.diagnosis.examination.test_reduction import (
     EXITED,
     STARTED,
@@ -175,6 +175,16 @@ def test_the_last_exit_of_a_unit_that_runs_again_is_quoted():
     (line,) = reduce_topic(journal, Topic.RESTARTS)
     assert journal[-line.lines_from_end].text == UNKNOWN_EXIT
     assert reduce_topic(journal[-2:], Topic.RESTARTS) == []
+
+
+@pytest.mark.parametrize(
+    ("had_started", "uptime", "has_ended"),
+    [(False, 30, True), (True, 30, False), (True, 900, False), (True, 1300, True)],
+)
+def test_a_loop_has_ended_once_a_run_gets_further_than_the_last(had_started, uptime, has_ended):
+    failed = [(0, STARTING), *[(20, STARTED)] * had_started, (600, UNKNOWN_EXIT), (600, EXITED)]
+    journal = [LogEntry(*entry) for entry in (*failed, (605, STARTING), (625, STARTED))]
+    assert measure_recovery(journal, 605 + uptime) == (uptime if has_ended else None)
 
 
 @pytest.mark.parametrize(

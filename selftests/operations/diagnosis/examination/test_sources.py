@@ -23,6 +23,7 @@ from selftests.operations.diagnosis.examination.test_objects import (
     run_health,  # noqa: F401
     waiting,
 )
+from selftests.operations.diagnosis.examination.test_reduction import EXITED, STARTED, STARTING
 from selftests.operations.health.harness import fault, merge, reply
 
 pytestmark = pytest.mark.thorough
@@ -250,3 +251,18 @@ def test_a_check_still_fails_if_its_sidecars_log_is_forbidden(run_health):  # no
         checks=["H20"],
     )
     assert "was not read: the API answered HTTP 403" in card
+
+
+@pytest.mark.parametrize("is_repaired", [True, False])
+def test_a_crash_loop_that_has_ended_needs_no_repair(run_health, is_repaired):  # noqa: F811
+    fatal = 'level=fatal msg="/a/cred/passwd newer than datastore and could cause a cluster outage"'
+    failed = [(600, STARTING), *[(599, STARTED)] * (not is_repaired), (10, fatal), (10, EXITED)]
+    entries = [
+        journal("server-2", "rke2-server", text, minutes_ago)
+        for minutes_ago, text in (*failed, (9.5, STARTING), (9, STARTED))
+    ]
+    restarts = fault("unit-restarted", node="server-2", times=4000)
+    (card,), _ = run_health(restarts, *entries, checks=["H13"])
+    assert "newer than datastore" in card
+    assert ("RKE2 has run for 9 minutes since" in card) is is_repaired
+    assert ("fix" in card) is not is_repaired, card

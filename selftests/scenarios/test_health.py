@@ -5,7 +5,7 @@ import re
 import pytest
 
 from rke2_acceptance.cluster.inventory.health_checks import CHECKS
-from selftests.operations.health.harness import fault
+from selftests.operations.health.harness import fault, reply
 from selftests.session.suite import log_lines
 from selftests.session.test_what_counts import run
 
@@ -68,3 +68,20 @@ def test_restarts_are_counted_across_runs(tmp_path):
     for _ in range(2):
         row = run_with_restarts(47)[1]["H13"]
         assert (row["verdict"], "40 times" in row["summary"]) == ("FAIL", True), row["summary"]
+
+
+def test_a_verbose_row_calls_a_warning_one_and_leaves_the_advice_to_the_card(tmp_path):
+    waiver = fault("accepted", check="H1", place="rke-cp*", until="2099-01-01")
+    faults = fault("certificates-end"), waiver, fault("unit-restarted", times=4000)
+    result, _ = run_health(tmp_path, *faults, options=["--check=H1,H13", "-v"])
+    assert re.findall(r"(?m)^  ([A-Z]+)  (H\d+)  ", result.text) == [
+        ("WARN", "H1"),
+        ("FAIL", "H13"),
+    ]
+    assert "\\n" not in result.text
+
+
+def test_a_missing_command_is_named_with_the_checks_that_need_it(tmp_path):
+    missing = reply(WORKER, "^(timedatectl|systemctl)", stderr="sh: 1: ctl: not found", rc=127)
+    result, _ = run_health(tmp_path, missing, options=["--check=H12,H13"])
+    assert f"UNKNOWN  H12,H13  {WORKER}: a required command is missing: ctl" in result.text

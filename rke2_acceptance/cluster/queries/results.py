@@ -73,6 +73,9 @@ _MAX_SCANNED_LENGTH = 16 * _MAX_EXCERPT_LENGTH
 _MAX_COMMAND_LENGTH = 140
 _MAX_ADVISED_COMMAND_LENGTH = 500
 _SUDO_COMMAND_NOT_FOUND = re.compile(r"(?m)^sudo: \S+: command not found$")
+_MISSING_COMMAND = re.compile(
+    r"([\w.+-]+)\W?: (?:(?:command )?not found|No such file or directory|Permission denied)"
+)
 _SUDO_NOT_INSTALLED = re.compile(r"(?m): sudo: (command )?not found$")
 _SUDO_REFUSED_PATTERN = re.compile(
     r"^(?:sudo: (?!unable to resolve host)|Sorry, user |sudo-rs: "
@@ -340,11 +343,13 @@ def require_executed(result: Result) -> CommandResult:
             f"could not be started (command missing, exit status {result.rc}): "
             f"{stderr_reason(result)}"
         )
+        named = _MISSING_COMMAND.search(stderr_reason(result))
         raise _inconclusive_error(
             result,
             "a required command is missing",
             detail,
             Fix(f"install it on {result.request.host}", Effect.HARMLESS),
+            obstacle=f"a required command is missing: {named[1]}" if named else "",
         )
     return result
 
@@ -419,6 +424,7 @@ def _inconclusive_error(
     *,
     is_refusal: bool = False,
     code: str = "",
+    obstacle: str = "",
 ) -> InconclusiveError:
     """Build an `InconclusiveError` about a command, with the command and `detail` as details."""
     host, detail_line = output.request.host, f"{format_request(output.request)} {detail}"
@@ -434,5 +440,5 @@ def _inconclusive_error(
             code=code,
             may_be_effect=not is_refusal,
             shows=FindingCode.LOGIN_REFUSED if is_refusal else "",
-        )
+        ).copy_with(obstacle=obstacle)
     )

@@ -52,6 +52,14 @@ class HealthScreen(Screen):
         if self._verbose > 0:
             super().pytest_runtest_logreport(report)
 
+    def _summarize(self, record: GateRecord) -> tuple[str, str]:
+        """Return the check's status and its worst findings. Their advice is left to the cards."""
+        status = values.get_status(record)
+        headlines = [row.headline for row in get_findings(record) if row.level.value == status]
+        if not headlines:
+            return super()._summarize(record)
+        return status, headlines[0] + (f" (and {len(headlines) - 1} more)" if headlines[1:] else "")
+
     def print_summary(self) -> None:
         """Print the values or the totals and the warnings, and then the overall result."""
         summary = run_summary.get_run_summary(self._config)

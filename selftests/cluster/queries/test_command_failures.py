@@ -84,3 +84,19 @@ def test_a_failure_message_names_the_cause(stderr, expected):
 def test_a_diagnose_line_repeats_only_a_command_that_reads(command, is_from_test, is_repeated):
     hint = build_rerun_hint(HostCommand("a", command, 1, is_from_test=is_from_test))
     assert (command in hint) is is_repeated
+
+
+@pytest.mark.parametrize(
+    "stderr",
+    [
+        "sh: 1: /usr/local/bin/cilium: not found",
+        "bash: line 1: cilium: command not found",
+        "env: \u2018cilium\u2019: No such file or directory",
+        "timeout: failed to run command 'cilium': No such file or directory",
+    ],
+)
+def test_a_missing_command_is_named(stderr):
+    request = HostCommand("rke-cp01", "true && cilium status", 1.0)
+    with pytest.raises(InconclusiveError) as raised:
+        require_success(CommandResult(request, 127, b"", stderr.encode(), AT, 0.0))
+    assert raised.value.args[0].obstacle == "a required command is missing: cilium"

@@ -41,6 +41,7 @@ if TYPE_CHECKING:
 
 type _Described = tuple[Problem, dict[str, list[str]]]
 
+_MAX_LABEL_LENGTH: Final = 20
 _MAX_NAMED_CHECKS: Final = 8
 _MAX_NODES_WITH_STEPS: Final = 5
 _NEW_PROBLEM_AGE: Final = timedelta(minutes=5)
@@ -224,12 +225,14 @@ def _list_related_warnings(
 
 
 def _get_label(problem: Problem) -> str:
-    """Return the problem's code, or else the check or the number of checks that it obstructs."""
+    """Return the problem's code, or else the checks that it obstructs, or their number."""
     main = problem.main
     if main.level is not Level.UNKNOWN:
         return main.code
-    checks = {finding.check for finding in (*problem.findings, *problem.symptoms)}
-    return format_count(len(checks), "check") if len(checks) > 1 else main.check
+    checks = _list_checks(problem)
+    names = ",".join(checks)
+    is_long = checks[1:] and len(names) > _MAX_LABEL_LENGTH
+    return format_count(len(checks), "check") if is_long else names
 
 
 def _select_checks(checks: Sequence[str]) -> list[str]:

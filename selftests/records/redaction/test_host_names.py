@@ -42,3 +42,14 @@ def test_text_about_a_host_is_kept(redactor, text):
 )
 def test_a_secret_is_hidden_whatever_the_hosts_are_called(redactor, text):
     assert "Zq8x7w6v5u" not in redactor.redact_text(text)
+
+
+@pytest.mark.parametrize("name", ["rke-platform02", "ip-10-0-1-23.ec2.internal"])
+def test_the_node_whose_password_is_meant_keeps_its_name(name):
+    text = f"unable to verify password for node {name}: hash does not match"
+    assert Redactor().redact_text(text) == text
+
+
+@pytest.mark.parametrize("middle", ["node rke-platform02 is", "node rke-platform02:", "node"])
+def test_a_password_after_the_name_of_its_node_is_hidden(middle):
+    assert "Zq8x7w6v5u" not in Redactor().redact_text(f"the password for {middle} Zq8x7w6v5u")

@@ -39,7 +39,10 @@ _RANDOM_LOOKING_WORD = (
     r"(?![A-Za-z0-9_~+.=-]{0,9}(?![A-Za-z0-9_~+.=-]))[A-Za-z0-9_~+][A-Za-z0-9_~+/.=-]++"
 )
 _CONNECTING_WORDS = (
-    r"(?:[ \t]{1,4}(?:for|of)[ \t]{1,4}[^\s:]{1,64})?(?:[ \t]{1,4}(?:file|value|string|text))?"
+    # In `password for node agent-01: …`, the word after `node` is its name, and not the password.
+    r"(?:[ \t]{1,4}(?:for|of)[ \t]{1,4}"
+    r"(?>node (?-i:[a-z0-9.-]{1,253}+)(?![^\s:,])|[^\s:]{1,64}))?"
+    r"(?:[ \t]{1,4}(?:file|value|string|text))?"
     r"(?:[ \t]{1,4}(?:is|was)|[ \t]{0,4}:)?[ \t]{1,4}"
 )
 

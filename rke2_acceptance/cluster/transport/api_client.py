@@ -194,7 +194,7 @@ class _ResponseBody(io.BytesIO):
 
 
 class _GateResponse(HTTPResponse):
-    """A successful response to a gate's read, with the result that it was made from."""
+    """The response to a gate's read, with the result that it was made from."""
 
     def __init__(self, result: HttpResponse) -> None:
         body = _ResponseBody(result.body)
@@ -205,9 +205,9 @@ class _GateResponse(HTTPResponse):
 class ObjectNotFoundError(NotFoundException, CheckFailedError):
     """The object that a gate has read does not exist, which fails the gate unless it is caught."""
 
-    def __init__(self, path: str) -> None:
-        self.status = HTTPStatus.NOT_FOUND
-        self.reason = HTTPStatus.NOT_FOUND.phrase
+    def __init__(self, path: str, response: HTTPResponse) -> None:
+        status = HTTPStatus.NOT_FOUND
+        NotFoundException.__init__(self, status, status.phrase, response)
         self._name = "/".join(path.split("/")[-2:])
 
     def __str__(self) -> str:
@@ -396,9 +396,10 @@ def _is_plain_read(request: KubeGet, headers: HTTPHeaderDict) -> bool:
 def _read_for_gate(reader: GateReader, request: KubeGet) -> _GateResponse:
     """Return the response, or raise `ObjectNotFoundError` or `InconclusiveError`."""
     result = reader.read(request)
-    if parse_response_or_none(result, str) is None:
-        raise ObjectNotFoundError(request.path)
+    is_missing = parse_response_or_none(result, str) is None
     assert isinstance(result, HttpResponse)
+    if is_missing:
+        raise ObjectNotFoundError(request.path, _GateResponse(result))
     return _GateResponse(result)
 
 

@@ -1,12 +1,23 @@
 """The `kube` fixture's client sends a request as the test made it, or refuses it."""
 
 import json
+from datetime import UTC, datetime
+from types import SimpleNamespace
 
 import pytest
 from kubernetes import client, watch
 
-from rke2_acceptance.cluster.queries.requests import KubeChange, KubeGet, format_kube_request
-from rke2_acceptance.cluster.transport.api_client import BastionApiClient, is_read_only
+from rke2_acceptance.cluster.queries.requests import (
+    HttpResponse,
+    KubeChange,
+    KubeGet,
+    format_kube_request,
+)
+from rke2_acceptance.cluster.transport.api_client import (
+    BastionApiClient,
+    _read_for_gate,
+    is_read_only,
+)
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from selftests.cluster.transport.kube_api import responding_with, silent
 
@@ -124,3 +135,13 @@ def test_which_requests_change_nothing(method, path, body, read_only):
     document = None if body is None else json.dumps(body)
     request = KubeGet(path, 1) if method == "GET" else KubeChange(method, path, 1, document)
     assert is_read_only(request) == read_only
+
+
+def test_a_gate_that_catches_a_missing_object_can_read_the_response():
+    request = KubeGet(POD, 1.0)
+    body = json.dumps({"kind": "Status", "reason": "NotFound", "details": {"name": "b"}})
+    response = HttpResponse(request, 404, body.encode(), datetime.now(UTC), 0.0, (("A", "b"),))
+    with pytest.raises(client.ApiException) as raised:
+        _read_for_gate(SimpleNamespace(read=lambda _: response), request)
+    error = raised.value
+    assert (error.status, error.body, error.headers["a"], error.data) == (404, body, "b", None)

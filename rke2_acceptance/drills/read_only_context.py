@@ -71,6 +71,7 @@ class ReadOnlyContext:
         add_note: Adds a note that the operator sees at the end of the run.
         checks: The health checks that run before and after the drill.
         show_line: Prints a permanent line on the console without logging it.
+        quote_failed_starts: Prints why RKE2 exits on some nodes, given the seconds of the wait.
         record_fact: Adds a named value to the gate's line in the log, and to its report.
         list_hosts_behind: Returns the hosts whose SSH connection passes through the named node.
         list_ssh_addresses: Returns the addresses to which the suite connects, including jump hosts.
@@ -96,6 +97,9 @@ class ReadOnlyContext:
     add_note: Callable[[str], None]
     checks: HealthChecks = field(default_factory=HealthChecks)
     show_line: Callable[[str], None] = field(default=lambda _line: None, kw_only=True)
+    quote_failed_starts: Callable[[Sequence[Node], float], None] = field(
+        default=lambda _nodes, _elapsed: None, kw_only=True
+    )
     record_fact: Callable[[str, Any], None] = field(
         default=lambda _name, _value: None, kw_only=True
     )
@@ -329,7 +333,12 @@ class ReadOnlyContext:
         self.log(title, state="done", why=reason)
 
     def wait_until_passes(
-        self, check: Callable[[], Findings], description: str, *, within: float
+        self,
+        check: Callable[[], Findings],
+        description: str,
+        *,
+        within: float,
+        starting: Iterable[Node] = (),
     ) -> None:
         """Poll a check with fresh queries until it has no findings.
 
@@ -337,15 +346,19 @@ class ReadOnlyContext:
             check: Returns findings. Those of the last attempt are reported at the timeout.
             description: The condition, worded to follow "waiting until".
             within: The timeout in seconds. In a recovery, the remaining recovery time limits it.
+            starting: The nodes whose RKE2 is awaited. If it exits there, its fatal line is quoted.
 
         Raises:
             CheckFailedError: The check still has findings at the timeout.
             InconclusiveError: The last attempt was inconclusive.
             StopRequestedError: A signal was received outside a recovery.
         """
+        nodes = tuple(starting)
 
         def on_wait(condition: str, elapsed: float, limit: float) -> None:
             self.raise_if_interrupted()
+            if nodes:
+                self.quote_failed_starts(nodes, elapsed)
             self.show_progress(
                 f"{self.gate}: waiting until {condition}: {elapsed:.0f} s of {limit:.0f} s"
             )
@@ -371,13 +384,18 @@ class ReadOnlyContext:
         )
 
     def wait_and_report(
-        self, check: Callable[[], Findings], description: str, *, within: float
+        self,
+        check: Callable[[], Findings],
+        description: str,
+        *,
+        within: float,
+        starting: Iterable[Node] = (),
     ) -> None:
         """Wait as `wait_until_passes` does, and then print `description` on the console.
 
         Use this when no other line shows that the condition was met.
         """
-        self.wait_until_passes(check, description, within=within)
+        self.wait_until_passes(check, description, within=within, starting=starting)
         self.show_line(description)
 
     def pause(self, seconds: float, description: str) -> None:

@@ -73,6 +73,17 @@ def _revert_toleration_details(findings: Sequence[Finding]) -> Sequence[Finding]
 
 
 REWORDINGS: Final[Mapping[str, Sequence[_Revert]]] = {
+    "0.13.0": (
+        Rewording(
+            r"its `agent-token` is not the cluster's",
+            {
+                "observed": (
+                    "its `agent-token` is neither the cluster's nor that of all other servers"
+                ),
+                "details": (),
+            },
+        ),
+    ),
     "0.12.0": (
         _revert_toleration_details,
         Rewording(r"`keepalived -t` reports .+", {"details": ()}),

@@ -3,8 +3,10 @@
 from __future__ import annotations
 
 import base64
+import csv
 import hashlib
 import re
+from contextlib import suppress
 from dataclasses import dataclass, field
 from datetime import UTC, datetime
 from typing import TYPE_CHECKING, Final
@@ -134,6 +136,16 @@ def _parse_files(plaintext: bytes) -> Bootstrap:
     except msgspec.DecodeError, ValueError, RecursionError:
         raise UnverifiableError("the bootstrap data decrypts, but has an unknown format") from None
     return bootstrap
+
+
+def hash_agent_password(bootstrap: Bootstrap) -> str:
+    """Return the SHA-256 of the password that the cluster expects from agents, or ""."""
+    lines = bootstrap.contents.get(_PATHS["PasswdFile"], b"").decode(errors="replace").splitlines()
+    with suppress(csv.Error):
+        for row in csv.reader(lines):
+            if row[1:2] == ["node"]:
+                return hashlib.sha256(row[0].encode()).hexdigest()
+    return ""
 
 
 def check_authorities(bootstrap: Bootstrap, token: SavedToken) -> Iterator[Finding]:

@@ -15,7 +15,11 @@ from typing import TYPE_CHECKING, BinaryIO, Final
 
 from rke2_acceptance.cluster.queries.findings import Finding, Fix, Level
 from rke2_acceptance.cluster.queries.secrets import without_traceback
-from rke2_acceptance.components.backup.bootstrap import check_authorities, open_bootstrap
+from rke2_acceptance.components.backup.bootstrap import (
+    check_authorities,
+    hash_agent_password,
+    open_bootstrap,
+)
 from rke2_acceptance.components.backup.contents import describe_contents
 from rke2_acceptance.components.backup.encryption import check_secrets
 from rke2_acceptance.components.backup.errors import SnapshotError, UnverifiableError
@@ -61,12 +65,14 @@ class Verification:
         digest: The size and the digests, if the file matches its hash.
         contents: What the snapshot holds, if its database is intact.
         bootstrap_files: The digests of the bootstrap data by path below `server`, if it opened.
+        agent_password: The SHA-256 of the password that the snapshot expects from agents.
     """
 
     results: dict[Aspect, list[Finding]] = field(default_factory=dict)
     digest: FileDigest | None = None
     contents: Contents | None = None
     bootstrap_files: dict[str, BootstrapFile] = field(default_factory=dict)
+    agent_password: str = field(default="", repr=False)
 
     @property
     def findings(self) -> list[Finding]:
@@ -130,6 +136,7 @@ def _verify_data(
     with verification.collect(Aspect.BOOTSTRAP):
         bootstrap = open_bootstrap(keyspace, token)
         verification.bootstrap_files = bootstrap.files
+        verification.agent_password = hash_agent_password(bootstrap)
     if verification.results[Aspect.BOOTSTRAP]:
         return
     with verification.collect(Aspect.AUTHORITIES) as findings:

@@ -47,7 +47,7 @@ if TYPE_CHECKING:
 TRAILER_BYTES: Final = 32
 PAGE_BYTES: Final = 512
 COMPRESSED_MESSAGE: Final = (
-    "is compressed (.zip): this RKE2 cannot restore it from an absolute path"
+    "is compressed (.zip): some releases cannot restore it from an absolute path"
 )
 
 _STAT_OUTPUT = re.compile(r"(?P<kind>[a-z -]+) (?P<size>\d{1,18}) (?P<modified>\d{1,12})\n?")

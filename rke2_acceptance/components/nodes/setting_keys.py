@@ -61,9 +61,14 @@ _AGENT_TABLE: Final = {
     ),
     Form.TOKEN: ("token"),
     Form.OTHER: (
-        "airgap-extra-registry container-runtime-endpoint default-runtime "
-        "image-credential-provider-bin-dir kube-proxy-extra-env kube-proxy-extra-mount "
-        "lb-server-port log node-external-dns node-internal-dns snapshotter v vmodule"
+        "airgap-extra-registry apiserver-lb-policy cloud-controller-manager-extra-env "
+        "cloud-controller-manager-extra-mount container-runtime-endpoint "
+        "control-plane-probe-configuration control-plane-resource-limits "
+        "control-plane-resource-requests default-runtime etcd-extra-env etcd-extra-mount "
+        "image-credential-provider-bin-dir kube-apiserver-extra-env "
+        "kube-controller-manager-extra-env kube-proxy-extra-env kube-proxy-extra-mount "
+        "kube-scheduler-extra-env lb-server-port log node-external-dns node-internal-dns "
+        "snapshotter v vmodule"
     ),
 }
 _SERVER_TABLE: Final = {
@@ -91,16 +96,12 @@ _SERVER_TABLE: Final = {
     Form.TOKEN: ("agent-token"),
     Form.DATASTORE: ("datastore-endpoint"),
     Form.OTHER: (
-        "cloud-controller-manager-extra-env cloud-controller-manager-extra-mount "
-        "cluster-reset-restore-path control-plane-probe-configuration "
-        "control-plane-resource-limits control-plane-resource-requests etcd-extra-env "
-        "etcd-extra-mount etcd-s3-access-key etcd-s3-bucket etcd-s3-bucket-lookup-type "
+        "cluster-reset-restore-path etcd-s3-access-key etcd-s3-bucket etcd-s3-bucket-lookup-type "
         "etcd-s3-config-secret etcd-s3-endpoint etcd-s3-endpoint-ca etcd-s3-folder "
         "etcd-s3-proxy etcd-s3-region etcd-s3-retention etcd-s3-secret-key "
         "etcd-s3-session-token etcd-s3-timeout etcd-snapshot-name "
-        "etcd-snapshot-reconcile-interval etcd-snapshot-retention helm-job-image "
-        "kube-apiserver-extra-env kube-controller-manager-extra-env kube-scheduler-extra-env "
-        "service-node-port-range servicelb-namespace system-default-registry "
+        "etcd-snapshot-reconcile-interval etcd-snapshot-restrictions etcd-snapshot-retention "
+        "helm-job-image service-node-port-range servicelb-namespace system-default-registry "
         "write-kubeconfig-group write-kubeconfig-mode write-kubeconfig-name"
     ),
 }

@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
+import math
 from collections import Counter
 from dataclasses import replace
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Final
 
 from rke2_acceptance.cluster.queries.findings import Diagnose, Finding
 from rke2_acceptance.cluster.queries.json_models import as_json
@@ -13,7 +14,12 @@ from rke2_acceptance.cluster.queries.results import Unknown, parse_stdout, requi
 from rke2_acceptance.cluster.queries.secrets import without_traceback
 from rke2_acceptance.cluster.transport.adaptation import DATA_DIR
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
-from rke2_acceptance.components.nodes.private_files import PrivateFile, PrivateFiles, is_plain_path
+from rke2_acceptance.components.nodes.private_files import (
+    PrivateFile,
+    PrivateFiles,
+    build_root_request,
+    is_plain_path,
+)
 from rke2_acceptance.components.nodes.setting_keys import get_value
 from rke2_acceptance.components.nodes.setting_values import (
     HiddenToken,
@@ -24,10 +30,12 @@ from rke2_acceptance.components.nodes.setting_values import (
 from rke2_acceptance.components.nodes.startup import Startup
 
 if TYPE_CHECKING:
-    from collections.abc import Sequence
+    from collections.abc import Mapping, Sequence
 
     from rke2_acceptance.cluster.inventory.cluster import Node
     from rke2_acceptance.components.nodes.startup import StartupSettings
+
+PASSWD_PATH: Final = f"{DATA_DIR}/server/cred/passwd"
 
 
 class Tokens(Observer):
@@ -77,14 +85,44 @@ class Tokens(Observer):
         }
         stored = {node: token for node, token in results.items() if isinstance(token, TokenDigest)}
         reasons = [result.reason for result in results.values() if isinstance(result, Unknown)]
+        counts = Counter(token.password for token in stored.values())
+        if key != "token" and len(counts) > 1:
+            return (yield from self._select_agent_token(stored))
         if stored:
-            counts = Counter(token.password for token in stored.values())
             return max(stored.items(), key=lambda row: (row[1].modified, counts[row[1].password]))
         if key != "token" and len(reasons) < len(results):
             return (yield from self.current.subquery(servers, "token"))
         hint = Diagnose(f"on the servers: sudo ls -l {DATA_DIR}/server/token")
         missing = Finding("no server has stored the cluster's token", hint=hint)
         raise InconclusiveError(reasons[0] if reasons else missing)
+
+    def _select_agent_token(
+        self, stored: Mapping[Node, TokenDigest]
+    ) -> Query[tuple[Node, TokenDigest]]:
+        """Return the one of the servers' different agent tokens that the datastore has.
+
+        A rotation of the server token saves that server's `cred/passwd` in the datastore. A new
+        `agent-token` only rewrites the file, so the oldest one with the present token counts.
+        """
+        (_, current), tokens, times = yield (
+            self.current.subquery(list(stored), "token"),
+            {server: self.stored.subquery(server, "token") for server in stored},
+            {server: self.passwd_modified.subquery(server) for server in stored},
+        )
+
+        def rank(server: Node) -> tuple[bool, float]:
+            is_current = tokens[server] and tokens[server].password == current.password
+            return not is_current, times[server] or math.inf
+
+        server = min(stored, key=rank)
+        return server, stored[server]
+
+    @query
+    def passwd_modified(self, server: Node) -> Query[int | None]:
+        """Return when the server's file with both tokens was written, or None if it has none."""
+        script = f"[ ! -e {PASSWD_PATH} ] || stat -L -c %Y {PASSWD_PATH}"
+        result = require_success((yield build_root_request(self.cluster, server, script)))
+        return parse_stdout(result, as_json(int)) if result.text.strip() else None
 
 
 @without_traceback

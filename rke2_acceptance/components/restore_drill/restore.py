@@ -480,4 +480,5 @@ class RestoreDrill:
         """Wait until the check passes, within the time limit for a first start or for a rejoin."""
         key = "api_port_open" if is_first_start else "peer_rejoin"
         within = apply_limit(key, self._timeouts[key])
-        self.context.wait_and_report(check, description, within=within)
+        servers = self.cluster.control_planes
+        self.context.wait_and_report(check, description, within=within, starting=servers)

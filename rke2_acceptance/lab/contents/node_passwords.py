@@ -21,11 +21,21 @@ def get_password_name(node: str) -> str:
 def register_password(world: World, host: Host) -> None:
     """Write the node's password to its disk, and the password's hash to its Secret."""
     password = world.seed.derive_hex("node password", host.name, digits=32)
-    salt = world.seed.derive_hex("node password salt", host.name, digits=16)
     host.files.add_file(PASSWORD_PATH, f"{password}\n".encode(), 0o600)
-    key = hashlib.scrypt(
-        password.encode(), salt=bytes.fromhex(salt), n=2**_SCRYPT_LOG_COST, r=8, p=1
-    )
-    digest = b64encode(key).decode().rstrip("=")
-    data = {"hash": encode_base64(f"$1:{salt}:{_SCRYPT_LOG_COST}:8:1:{digest}")}
+    data = {"hash": _hash_password(world, host)}
     world.objects.put(build_secret(world, "kube-system", get_password_name(host.name), data))
+
+
+def is_rejected(world: World, host: Host) -> bool:
+    """Return whether the node's Secret has another password than its disk."""
+    secret = world.objects.peek("Secret", "kube-system", get_password_name(host.name))
+    return secret is not None and secret["data"]["hash"] != _hash_password(world, host)
+
+
+def _hash_password(world: World, host: Host) -> str:
+    """Return the password on the node's disk as its Secret would have it."""
+    password = host.files.read(PASSWORD_PATH).strip() if host.files.exists(PASSWORD_PATH) else b""
+    salt = world.seed.derive_hex("node password salt", host.name, digits=16)
+    key = hashlib.scrypt(password, salt=bytes.fromhex(salt), n=2**_SCRYPT_LOG_COST, r=8, p=1)
+    digest = b64encode(key).decode().rstrip("=")
+    return encode_base64(f"$1:{salt}:{_SCRYPT_LOG_COST}:8:1:{digest}")

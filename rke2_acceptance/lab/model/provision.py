@@ -11,7 +11,7 @@ from rke2_acceptance.cluster.inventory.access import Endpoint, Rke2Paths
 from rke2_acceptance.cluster.inventory.parts import Cni, Part
 from rke2_acceptance.lab.components.ceph.tools import render_proc_netstat
 from rke2_acceptance.lab.components.network.bursts import add_counters
-from rke2_acceptance.lab.components.nodes import layers
+from rke2_acceptance.lab.components.nodes import layers, passwd
 from rke2_acceptance.lab.components.preconditions import bastion as operations
 from rke2_acceptance.lab.components.rancher import system_agent
 from rke2_acceptance.lab.components.rolls.certificates import write_certificates
@@ -357,6 +357,7 @@ def provision_control_plane(world: World, host: Host, pki: Pki | None = None) ->
     files.put(
         f"{server_dir}/node-token", FileEntry(FileType.LINK, 0o777, target=f"{server_dir}/token")
     )
+    files.add_file(passwd.get_path(host), passwd.render(world), 0o600)
     pair("server-ca", lambda: issuer.server_ca)
     pair("client-kube-apiserver", issuer.issue_apiserver_client_certificate)
     pair("client-admin", issuer.issue_admin_certificate)

@@ -10,6 +10,7 @@ from rke2_acceptance.cluster.queries.host.tcp import Ports
 from rke2_acceptance.cluster.queries.kube.nodes import ARGUMENTS_ANNOTATION
 from rke2_acceptance.cluster.queries.query import or_unknown
 from rke2_acceptance.cluster.queries.results import ParseError, Unknown, require_known
+from rke2_acceptance.cluster.transport.routes import get_known_names
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.components.nodes.setting_keys import (
     ConfigValues,
@@ -129,8 +130,21 @@ def _check_node(
         require_known(registered)[node.name],
         will_reboot=disruption.will_reboot,
     )
-    if changes := describe_changes(node, startup.values, running):
+    changes = describe_changes(node, startup.values, running)
+    if _may_be_set_by_restore(ctx, get_value(running, "server")):
+        changes.pop("server", None)
+    if changes:
         yield Finding(f"a restart will change {'; '.join(changes.values())}", level=Level.WARN)
+
+
+def _may_be_set_by_restore(ctx: Context, url: str) -> bool:
+    """Return whether a `server` is empty or names one server, as it does during a restore.
+
+    The restore puts the node's own value back without a restart. A node that has joined remembers
+    all servers, so that change has no effect.
+    """
+    host, _ = split_url(url)
+    return not url or any(host in get_known_names(node) for node in ctx.cluster.control_planes)
 
 
 def _check_server_reachable(

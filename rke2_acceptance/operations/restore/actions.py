@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+import math
+from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 
 from rke2_acceptance.cluster.queries.findings import NO_HINT, Hint
@@ -52,11 +53,13 @@ class Wait:
     Attributes:
         condition: What has to happen. It is worded to follow "waiting until".
         reason: What was observed instead.
+        seconds_left: After how many seconds the wait gives way to another decision.
     """
 
     condition: str
     hint: Hint = NO_HINT
     reason: str = ""
+    seconds_left: float = field(default=math.inf, compare=False)
 
 
 @dataclass(frozen=True, slots=True)

@@ -15,6 +15,7 @@ from rke2_acceptance.cluster.queries.host.units import Units, parse_start_time
 from rke2_acceptance.cluster.queries.kube.lists import get_pods
 from rke2_acceptance.cluster.queries.kube.nodes import Nodes
 from rke2_acceptance.cluster.queries.kube.objects import parse_response
+from rke2_acceptance.cluster.queries.log_lines import LogLevel, parse_log_line
 from rke2_acceptance.cluster.queries.prefetch import prefetch
 from rke2_acceptance.cluster.queries.requests import KubeGet
 from rke2_acceptance.cluster.queries.results import ParseError
@@ -23,7 +24,7 @@ from rke2_acceptance.components.etcd.members import EtcdMetrics
 from rke2_acceptance.components.etcd.snapshot_files import SnapshotFiles, check_snapshot_intact
 from rke2_acceptance.components.nodes.api import Api, check_api_ready
 from rke2_acceptance.components.nodes.identity import parse_kube_system_uid
-from rke2_acceptance.components.nodes.journal import Journals
+from rke2_acceptance.components.nodes.journal import Journal, Journals
 from rke2_acceptance.components.restore_drill.journal import (
     check_journal_becomes_clean,
     check_journal_clean,
@@ -149,17 +150,43 @@ def check_endpoint_serves_snapshot(ctx: RestoreContext) -> Iterator[Finding]:
 
 def check_journal_since_start(ctx: RestoreContext, node: Node) -> Findings:
     """Return findings about crashes and corruption since the server's start."""
-    since = ctx.observation.nodes[node.name].started_at
+    since = running_since = ctx.observation.nodes[node.name].started_at
+    unit = ctx.query(Units).rke2_in_utc(node)
     # A server that has joined by itself was running before the restore recorded its start.
-    if unit_start := ctx.query(Units).rke2_in_utc(node).started:
+    if unit.started:
         with suppress(ParseError):
-            running_since = int(parse_start_time(unit_start).timestamp())
+            running_since = int(parse_start_time(unit.started).timestamp())
             since = min(since or running_since, running_since)
-    read_journal = partial(ctx.query(Journals).for_node.refresh, node, since)
+    refresh = partial(ctx.query(Journals).for_node.refresh, node, since)
+    pending = [refresh()]
+    restarts = 0
+    if has_failed := _has_only_failed_starts(pending[0], running_since):
+        restarts = unit.restarts or 0
+        ctx.warn(f"{node.name}: RKE2 exited at its first starts, and has run since a later one")
+
+    def read_journal() -> Journal:
+        journal = pending.pop() if pending else refresh()
+        if not has_failed:
+            return journal
+        entries = tuple(entry for entry in journal.server if entry.timestamp >= running_since)
+        return replace(journal, since=running_since, server=entries)
+
     if not ctx.request.may_wait:
-        return check_journal_clean(read_journal(), ctx.limits, 0)
+        return check_journal_clean(read_journal(), ctx.limits, restarts)
     within = ctx.limits.journal_quiet
-    return check_journal_becomes_clean(read_journal, ctx.wait, ctx.limits, 0, within=within)
+    return check_journal_becomes_clean(read_journal, ctx.wait, ctx.limits, restarts, within=within)
+
+
+def _has_only_failed_starts(journal: Journal, running_since: int) -> bool:
+    """Return whether RKE2 exited with an error before its present run, and had never been up.
+
+    `next` has quoted that error, whose cause is gone. A crash may mean damaged data, and counts.
+    """
+    earlier = (entry for entry in journal.server if entry.timestamp < running_since)
+    lines = [parse_log_line(entry.text or "") for entry in earlier]
+    levels = {line.level for line in lines}
+    was_up = any("up and running" in line.text for line in lines)
+    return LogLevel.FATAL in levels and LogLevel.PANIC not in levels and not was_up
 
 
 def check_new_snapshot(ctx: RestoreContext) -> Findings:

@@ -213,7 +213,9 @@ class _Restore:
                 yield Stop((finding,), has_failed=True)
             elif state.running_reset:
                 yield Wait(
-                    f"the reset on {state.name} has ended", conditions.format_reset_hint(state)
+                    f"the reset on {state.name} has ended",
+                    conditions.format_reset_hint(state),
+                    seconds_left=limit - state.reset_age,
                 )
             elif state.is_busy:
                 yield conditions.wait_for_command(state)

@@ -7,8 +7,11 @@ from contextlib import suppress
 from typing import TYPE_CHECKING, Final
 
 from rke2_acceptance.cluster.queries.findings import Finding, Fix
+from rke2_acceptance.cluster.queries.host.units import format_unit_hint, get_rke2_unit_name
 from rke2_acceptance.cluster.queries.known_causes import Log
+from rke2_acceptance.common.findings.repairs import ONLY_HARMLESS
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
+from rke2_acceptance.operations.diagnosis.examination.advice import interpret_line
 from rke2_acceptance.operations.diagnosis.examination.log_reader import build_log_requests, read_log
 from rke2_acceptance.operations.diagnosis.examination.reduction import find_decisive_lines
 from rke2_acceptance.operations.restore.conditions import format_acceptance_hint, format_off_hint
@@ -19,6 +22,7 @@ if TYPE_CHECKING:
     from rke2_acceptance.operations.restore.attempt import Attempt
     from rke2_acceptance.operations.restore.commands import CommandFailure
     from rke2_acceptance.operations.restore.context import RestoreContext
+    from rke2_acceptance.operations.restore.state import NodeState
 
 _WEBHOOK: Final = re.compile(r'webhook "([a-z0-9.-]+)"')
 _RISK_BY_STEP: Final = {
@@ -88,6 +92,42 @@ def _find_way_around(attempt: Attempt, failure: CommandFailure, members: Collect
     if attempt.has_reset:
         return way_on
     return f"{way_on}\n`rke2-acceptance restore abandon` takes the restore back"
+
+
+def describe_crash_loop(attempt: Attempt, state: NodeState) -> Finding:
+    """Return the finding about a started node on which RKE2 keeps exiting, with its repair."""
+    failure = state.failed_start
+    assert failure is not None
+    line = failure.lines[0]
+    unit = get_rke2_unit_name(state.node).removesuffix(".service")
+    suspicion = interpret_line(line, unit)
+    # Any other step of a repair could interfere with the restore.
+    steps: list[str] = [step for step in suspicion.fix if step.effects == ONLY_HARMLESS]
+    directory = f"{state.paths.data_dir}/server"
+    paths = (f"{directory}/{name}" for name in sorted({"cred/passwd", *attempt.bootstrap_digests}))
+    files = " ".join(path for path in paths if path in line.quote)
+    if files and line.cause and line.cause.name == "newer-than-datastore":
+        sudo = "sudo " if state.node.login.sudo else ""
+        steps += [
+            "Then move them aside, so that RKE2 writes the snapshot's copies:",
+            f"on {state.name}: {sudo}mv --backup=numbered {files} {directory}/",
+        ]
+    if state.is_server:
+        way_around = f'the lead may add `--replace="{attempt.id}: REASON"` to `before`'
+    else:
+        way_around = format_off_hint(state.name)
+    steps = [
+        *(steps or [format_unit_hint(state.name, unit)]),
+        "systemd keeps starting RKE2, so after the repair, run `restore next` again.",
+        f"If it cannot be repaired: {way_around}",
+    ]
+    details = [f"{row.log}: {row.quote}" for row in failure.lines]
+    return Finding(
+        f"RKE2 exits at every start, and has restarted {failure.restarts} times",
+        where=state.name,
+        details=[*details, *([f"suspect: {suspicion.cause}"] if suspicion.cause else [])],
+        hint=Fix("\n".join(steps)),
+    )
 
 
 def list_reset_causes(ctx: RestoreContext) -> list[str]:

@@ -29,7 +29,7 @@ from rke2_acceptance.components.backup.verify import Aspect
 from rke2_acceptance.components.etcd.snapshot_files import SnapshotFiles
 from rke2_acceptance.operations.restore import conditions, survivors
 from rke2_acceptance.operations.restore.positions import describe_read_error, read_positions
-from rke2_acceptance.operations.restore.private_files import remove_stale_parts
+from rke2_acceptance.operations.restore.private_files import prepare_directory, remove_stale_parts
 from rke2_acceptance.operations.restore.sources import compute_sha256, list_numbered_paths
 
 if TYPE_CHECKING:
@@ -240,6 +240,7 @@ def _copy_database(ctx: RestoreContext, server: str) -> Path:
 def _create_private_file(ctx: RestoreContext) -> Iterator[tuple[BinaryIO, Path]]:
     """Yield a file in the directory for copies. It is removed, so that no part of one remains."""
     directory = ctx.request.save_directory or ctx.run.download_directory
+    prepare_directory(directory)
     try:
         if directory == ctx.run.workspace.path:
             directory.mkdir(mode=0o700, parents=True, exist_ok=True)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import hashlib
 import re
+from contextlib import suppress
 from dataclasses import replace
 from datetime import UTC, datetime
 from functools import partial
@@ -12,6 +13,7 @@ from typing import TYPE_CHECKING, Final
 from rke2_acceptance.cluster.queries.finding_codes import FindingCode
 from rke2_acceptance.cluster.queries.findings import Finding, split_into_findings
 from rke2_acceptance.cluster.queries.host.tcp import Ports, TcpResult
+from rke2_acceptance.cluster.queries.host.units import Unit, Units, parse_start_time
 from rke2_acceptance.cluster.queries.kube.configuration import Secret
 from rke2_acceptance.cluster.queries.kube.model import parse_object
 from rke2_acceptance.cluster.queries.kube.nodes import RegisteredNode, parse_nodes
@@ -45,6 +47,7 @@ from rke2_acceptance.components.restore_drill.reset import (
     get_reset_unit_name,
 )
 from rke2_acceptance.drills.units import TransientUnit
+from rke2_acceptance.operations.diagnosis.examination.failed_start import FailedStarts
 from rke2_acceptance.operations.restore import members, restarts, scripts
 from rke2_acceptance.operations.restore.parsing import OBJECT_NAME, parse_node_state
 from rke2_acceptance.operations.restore.settings import get_probe_target
@@ -170,6 +173,8 @@ class RestoreObserver(Observer):
         if state.needs_killall(attempt) and "blocked" in state.markers:
             mounts = yield self.observer_for(Killall).endangered_mounts.subquery(node)
             state = replace(state, endangered_mounts=mounts)
+        if state.unit_state == "activating" and not state.markers.isdisjoint({"started", "closed"}):
+            state = yield from self._read_start(state)
         if not state.is_server:
             return state
         files = sorted({SERVER_CA_PATH, *attempt.bootstrap_digests})
@@ -187,6 +192,18 @@ class RestoreObserver(Observer):
         namespace = "/api/v1/namespaces/kube-system"
         uid = yield from or_unknown(self.read_api.subquery(node, namespace, parse_kube_system_uid))
         return replace(state, readyz=readyz, uid=uid if isinstance(uid, str) else "")
+
+    def _read_start(self, state: NodeState) -> Query[NodeState]:
+        """Add how RKE2's start is going. Without that, a wait still ends at its limit."""
+        unit, failure = yield (
+            or_unknown(self.observer_for(Units).rke2_in_utc.subquery(state.node)),
+            or_unknown(self.observer_for(FailedStarts).for_node.subquery(state.node)),
+        )
+        if isinstance(unit, Unit) and unit.sub == "start" and unit.started:
+            with suppress(ParseError):
+                age = state.clock - int(parse_start_time(unit.started).timestamp())
+                state = replace(state, run_age=max(0, age))
+        return state if isinstance(failure, Unknown) else replace(state, failed_start=failure)
 
     def _read_settings(self, node: Node) -> Query[NodeSettings]:
         """Return the settings that decide which cluster the node would join, and how."""

@@ -22,6 +22,7 @@ from rke2_acceptance.operations.restore.actions import (
     build_action,
     build_stop,
 )
+from rke2_acceptance.operations.restore.failures import describe_crash_loop
 from rke2_acceptance.operations.restore.state import RestoredObjects
 
 if TYPE_CHECKING:
@@ -117,7 +118,7 @@ class Rejoin:
             self.wait_until_joined(state)
             for state in starting
             if state.start_age <= min(_AGENT_START_SECONDS, self.cluster.limits.peer_rejoin)
-            and not state.is_unit_stopped
+            and not (state.is_unit_stopped or state.is_crash_looping)
         )
         yield self._start_agents(agents, may_redirect=not peers, may_retry=False)
         yield self._restart_agents_again(may_retry=False)
@@ -161,6 +162,8 @@ class Rejoin:
         if any(map(self._is_join_troubled, servers)):
             yield from self._restart_platform_early()
         yield from self._start_again(servers)
+        # The server that keeps exiting may be why an earlier one has no quorum.
+        servers.sort(key=lambda state: not state.is_crash_looping)
         yield from map(self.wait_until_joined, servers)
         yield self._wait_for_equal_members()
 
@@ -184,8 +187,10 @@ class Rejoin:
         if len({frozenset(member.id for member in state.members) for state in servers}) <= 1:
             return None
         details = [f"{state.name}: {conditions.format_members(state)}" for state in servers]
-        if min(state.start_age for state in servers) <= self.cluster.limits.peer_rejoin:
-            return Wait("all servers list the same etcd members", reason="; ".join(details))
+        left = self.cluster.limits.peer_rejoin - min(state.start_age for state in servers)
+        if left >= 0:
+            condition = "all servers list the same etcd members"
+            return Wait(condition, reason="; ".join(details), seconds_left=left)
         finding = Finding("the servers do not list the same etcd members", details=details)
         return Stop((finding,), has_failed=True)
 
@@ -231,11 +236,20 @@ class Rejoin:
             condition = f"RKE2 on {state.name} has started"
         else:
             return None
+        if state.is_crash_looping:
+            return Stop((describe_crash_loop(self.attempt, state),))
         # A server that joins or reboots takes the quorum from the earlier ones for a while.
-        age = min(other.start_age for other in self.started)
-        if age <= self.cluster.limits.peer_rejoin:
+        ages = [other.start_age for other in self.started]
+        # The start that follows a repair gets the whole time, however long the repair has taken.
+        ages += (
+            other.run_age
+            for other in self.started
+            if other.run_age is not None and (other.is_server or other is state)
+        )
+        age = min(ages)
+        if (left := self.cluster.limits.peer_rejoin - age) >= 0:
             hint = format_unit_hint(state.name, get_rke2_unit_name(node))
-            return Wait(condition, hint, self._describe_wait(state))
+            return Wait(condition, hint, self._describe_wait(state), left)
         return _build_join_failure(state, f"timed out after {age} s waiting until {condition}")
 
     def _describe_wait(self, state: NodeState) -> str:

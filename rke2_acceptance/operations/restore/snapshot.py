@@ -27,6 +27,7 @@ from rke2_acceptance.components.etcd.snapshot_files import SnapshotFiles
 from rke2_acceptance.components.restore_drill.workloads_before_restore import is_cni_name
 from rke2_acceptance.operations.restore import keep_data
 from rke2_acceptance.operations.restore.lost_pods import describe_lost_pods
+from rke2_acceptance.operations.restore.private_files import prepare_directory
 from rke2_acceptance.operations.restore.rolls import find_latest_upgrade
 from rke2_acceptance.operations.restore.sources import SnapshotFinder, SnapshotSource
 from rke2_acceptance.operations.restore.survivors import list_servers_with_quorum, list_survivors
@@ -101,7 +102,9 @@ def _describe_in_attempt(ctx: RestoreContext, path: Path, token: SavedToken) -> 
     verification = ctx.run.verification
     assert verification.digest is not None
     attempt.snapshot_file = str(path)
-    attempt.save_directory = str(ctx.request.save_directory or path.parent)
+    directory = ctx.request.save_directory or ctx.run.download_directory
+    prepare_directory(directory)
+    attempt.save_directory = str(directory)
     attempt.digest = verification.digest.sha256
     attempt.is_archive = bool(verification.digest.archive_sha256)
     attempt.uid = ctx.contents.kube_system_uid

@@ -18,6 +18,7 @@ if TYPE_CHECKING:
     from rke2_acceptance.components.backup.member_database import DatabasePosition
     from rke2_acceptance.components.nodes.api import Readyz
     from rke2_acceptance.components.nodes.setting_values import TokenDigest
+    from rke2_acceptance.operations.diagnosis.examination.failed_start import FailedStart
 
 MEMBER_SIGN_PREFIX: Final = "member "
 """It begins the one of a server's `reset_signs` that has the name of its etcd member."""
@@ -131,6 +132,8 @@ class NodeState:
         reset_age: The seconds since the reset began.
         started_at: When the printed start was run, in seconds on the node's clock.
         start_age: The seconds since the latest printed start or boot.
+        run_age: The seconds for which RKE2's present process has been starting, if it is.
+        failed_start: Why RKE2 has exited, if systemd has restarted it and it is not up yet.
         restart_round: Its latest round of restarts. The scripts of 0.4.0 and 0.5.0 record none.
         uid: The UID of kube-system according to the node's own API server.
     """
@@ -171,6 +174,8 @@ class NodeState:
     reset_status: int | None = None
     started_at: int = 0
     start_age: int = 0
+    run_age: int | None = None
+    failed_start: FailedStart | None = None
     restart_round: int | None = None
     members: tuple[EtcdMember, ...] = ()
     readyz: Readyz | None = None
@@ -225,6 +230,11 @@ class NodeState:
     def is_unit_stopped(self) -> bool:
         """Return whether RKE2's unit is stopped. Its containers may still run."""
         return self.unit_state in {"inactive", "failed"}
+
+    @property
+    def is_crash_looping(self) -> bool:
+        """Return whether RKE2 exits with the same error at every start."""
+        return self.failed_start is not None and self.failed_start.is_loop
 
     @property
     def has_database(self) -> bool:

@@ -49,7 +49,10 @@ if TYPE_CHECKING:
 
 # A reset usually takes less. After that, `next` returns as soon as the logs show a cause.
 _USUAL_RESET_SECONDS: Final = 180
+# RKE2's unit pauses for five seconds before each restart.
+_RESTART_SECONDS: Final = 8
 _MAX_NAMES: Final = 8
+_MAX_QUOTES: Final = 3
 
 
 def resume_attempt(ctx: RestoreContext) -> None:
@@ -220,9 +223,9 @@ def _require_permission(ctx: RestoreContext, choose: Callable[[Observation], Dec
     record_summary(ctx, decision)
     ctx.show("cause", failures.list_reset_causes(ctx))
     match decision:
-        case Wait(condition, hint, reason):
+        case Wait(condition, hint):
             ctx.show("next", [ctx.run.format_command(ctx.request.step)])
-            details = [reason] if reason else []
+            details = _list_reasons(ctx, decision)
             observed = f"do nothing until {condition}"
             raise InconclusiveError(Finding(observed, details=details, hint=hint))
         case Stop(findings, has_failed):
@@ -246,28 +249,57 @@ def _wait_for_decision(
         ctx.run.client.drop_repeated_evidence()
         return choose(takeover.observe_with_decisions(ctx))
 
+    def list_exits() -> set[tuple[str, str]]:
+        states = ctx.observation.nodes.values()
+        return {(state.name, state.failed_start.shape) for state in states if state.failed_start}
+
+    def has_news(condition: str, latest: Decision) -> bool:
+        is_same = isinstance(latest, Wait) and latest.condition == condition
+        return not (is_same and list_exits() <= quoted)
+
     def is_over(condition: str, latest: Decision) -> bool:
-        if not isinstance(latest, Wait) or latest.condition != condition:
+        if has_news(condition, latest):
             return True
         is_slow = any(state.reset_age > _USUAL_RESET_SECONDS for state in ctx.observation.servers)
         return is_slow and bool(failures.list_reset_causes(ctx))
 
+    def wait(until: Callable[[Decision], bool], within: float, description: str) -> Decision:
+        with suppress(CheckFailedError):
+            every = ctx.limits.trial_poll
+            ctx.wait(decide_again, until, within=within, every=every, description=description)
+        return choose(ctx.observation)
+
+    def is_looping() -> bool:
+        return any(state.is_crash_looping for state in ctx.observation.nodes.values())
+
+    if isinstance(decision, Stop) and is_looping():
+        # The cause may have been removed just now, which only the next start can show.
+        within = min(_RESTART_SECONDS, ctx.limits.peer_rejoin)
+        decision = wait(lambda _: not is_looping(), within, "systemd starts RKE2 again")
     # The decision has its own timeouts, so this one ends only a wait for a command that hangs.
     deadline = Deadline(ctx.limits.cluster_reset + ctx.limits.peer_rejoin)
-    condition = ""
-    while isinstance(decision, Wait) and decision.condition != condition and not deadline.expired:
+    quoted: set[tuple[str, str]] = set()
+    while isinstance(decision, Wait) and not deadline.expired:
         condition = decision.condition
-        reason = f" (so far, {decision.reason})" if decision.reason else ""
-        with suppress(CheckFailedError):
-            ctx.wait(
-                decide_again,
-                partial(is_over, condition),
-                within=deadline.remaining,
-                every=ctx.limits.trial_poll,
-                description=condition + reason,
-            )
-        decision = choose(ctx.observation)
+        quoted |= list_exits()
+        reasons = "; ".join(_list_reasons(ctx, decision))
+        # The nodes count in whole seconds, so the decision changes up to a second after its limit.
+        limit = Deadline(min(deadline.remaining, decision.seconds_left + 1))
+        description = f"{condition} (so far, {reasons})" if reasons else condition
+        decision = wait(partial(is_over, condition), limit.timeout, description)
+        if not (limit.expired or has_news(condition, decision)):
+            break
     return decision
+
+
+def _list_reasons(ctx: RestoreContext, wait: Wait) -> list[str]:
+    """Return the fatal line of each node on which RKE2 has restarted, and the wait's own reason."""
+    exits = [
+        state.failed_start.describe(state.name)
+        for state in ctx.observation.nodes.values()
+        if state.failed_start
+    ]
+    return list(filter(None, [*exits[:_MAX_QUOTES], wait.reason]))
 
 
 def _show_action(ctx: RestoreContext, action: Action) -> None:

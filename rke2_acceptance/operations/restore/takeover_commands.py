@@ -13,6 +13,7 @@ from msgspec import structs
 from rke2_acceptance.cluster.inventory.edits import format_node_renaming, format_server_addition
 from rke2_acceptance.operations.restore import members, overwrite
 from rke2_acceptance.operations.restore.conditions import check_off_servers_are_minority
+from rke2_acceptance.operations.restore.private_files import prepare_directory
 from rke2_acceptance.operations.restore.snapshot import create_finder
 from rke2_acceptance.operations.restore.sources import list_numbered_paths
 
@@ -168,5 +169,6 @@ def _locate_token(ctx: RestoreContext) -> str:
 
 def _choose_token_path(ctx: RestoreContext) -> Path:
     """Return a path on the workstation at which the token replaces no file."""
+    prepare_directory(ctx.run.download_directory)
     paths = list_numbered_paths(ctx.run.download_directory / "server-token")
     return next(path for path in paths if not os.path.lexists(path))

@@ -148,7 +148,7 @@ def _wait_until_back(cluster: Cluster, attempt: Attempt, state: NodeState) -> De
     hint = format_unit_hint(state.name, get_rke2_unit_name(state.node))
     age = state.clock - state.marker_times.get("closed", 0)
     if age <= cluster.limits.peer_rejoin:
-        return Wait(condition, hint)
+        return Wait(condition, hint, seconds_left=cluster.limits.peer_rejoin - age)
     ways_on = Hint(f"{hint}\n{conditions.format_acceptance_hint('unrecovered')}")
     return build_stop([Finding(f"timed out after {age} s waiting until {condition}", hint=ways_on)])
 

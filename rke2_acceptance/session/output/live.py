@@ -115,9 +115,11 @@ class LiveLine:
             text = re.sub(rf"(?m)^( {{0,2}})({pattern})(?= )", f"\\1\x1b[{code}m\\2\x1b[0m", text)
         _write(self._results_fd, text)
 
-    def show_wait(self, description: str, elapsed: float, timeout: float) -> None:
+    def show_wait(self, description: str, elapsed: float, timeout: float, gate: str = "") -> None:
         """Show the condition that is being waited for, the elapsed time and the timeout."""
-        self.show_progress(f"waiting until {description}: {elapsed:.0f} s of {timeout:.0f} s")
+        # The times come first, because a long condition is cut off.
+        status = f"waiting ({elapsed:.0f} s of {timeout:.0f} s) until {description}"
+        self.show_progress(f"{gate}: {status}" if gate else status)
 
     def show_share(self, activity: str, done: int, total: int) -> None:
         """Show how much is done, at most ten times a second. `total` is 0 if it is not known."""

@@ -29,7 +29,7 @@ RESTORE_OPTIONS: Final[dict[str, dict[str, Any]]] = {
     },
     "--save-to": {
         "metavar": "DIR",
-        "help": "where to save the present state (default: by the snapshot)",
+        "help": "where to save the present state (default: rke2-restore-files)",
     },
     "--off": {
         "action": "append",

@@ -14,6 +14,7 @@ from rke2_acceptance.cluster.transport.ssh.export import format_ssh_config
 from rke2_acceptance.operations.discovery.draft import Draft, build_draft
 from rke2_acceptance.operations.restore.attempt import Workspace
 from rke2_acceptance.operations.restore.commands import CommandFormatter
+from rke2_acceptance.operations.restore.private_files import DOWNLOAD_DIRECTORY
 from rke2_acceptance.operations.restore.sources import list_numbered_paths
 from rke2_acceptance.records.standing.commands import parse_target_options
 from rke2_acceptance.session.state import CLIENT, CLUSTER
@@ -41,7 +42,7 @@ def get_download_directory(config: pytest.Config) -> Path:
     """Return where a file from a server is to be copied."""
     if config.option.lab or not os.access(os.curdir, os.W_OK):
         return get_workspace(config).path
-    return Path.cwd()
+    return Path.cwd() / DOWNLOAD_DIRECTORY
 
 
 def store_draft(config: pytest.Config) -> StoredDraft:

@@ -35,7 +35,6 @@ def test_the_start_rules_apply_to_every_node_and_can_be_accepted(lab):
         "mounted with noexec",
         "`service-cidr`",
         "URL of a supervisor",
-        "its token is not the cluster's",
         '--accept="startup: REASON"',
     ):
         assert problem in result.text

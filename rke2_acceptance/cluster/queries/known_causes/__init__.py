@@ -138,8 +138,6 @@ class KnownCause(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
         disruptive: The rest of the repair, which is printed only if that is measured to be safe.
         if_member_runs: The cause that applies instead if the server's etcd is measured to run.
         if_ports_are_open: The cause that applies instead if all tested ports are open.
-        if_password_is_not_stored: The cause that applies instead if the node's password is
-            measured to have no Secret.
     """
 
     name: str
@@ -168,7 +166,6 @@ class KnownCause(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     disruptive: DisruptiveRepair | None = None
     if_member_runs: str = ""
     if_ports_are_open: str = ""
-    if_password_is_not_stored: str = ""
 
     def __hash__(self) -> int:
         """Return the hash of the name, because `by_premise` has none."""

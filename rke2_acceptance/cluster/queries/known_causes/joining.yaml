@@ -71,17 +71,10 @@ node-password:
   match: ['node password rejected', 'unable to verify local node password.*hash does not match']
   meaning: the cluster knows this node name with another password, as after a reinstall or with a duplicate host name
   repair: If another live machine has this name, set a unique `node-name`. Otherwise restore /etc/rancher/node/password.
-  removal: If that file is lost, delete the node's Secret NAME.node-password.rke2 in kube-system. If there is no such Secret, the servers cannot create it, and their journals say why.
+  removal: If that file is lost, delete the node's Secret NAME.node-password.rke2 in kube-system.
   effects: [changes-etcd]
   edits: in-part
   source: k3s-io/k3s#6054
-  if_password_is_not_stored: node-password-not-stored
-# No line shows this one. It replaces the cause above if the Secret is measured to be missing.
-node-password-not-stored:
-  meaning: the cluster has no password for this node name, so the servers fail to create its Secret, usually because an admission webhook for Secrets is down or refuses it
-  repair: Leave the node's name and password as they are. Search the servers' journals for "webhook" and for this node's name. Repair the webhook that they name, or exempt kube-system from it until the node has joined. If they name none, repair the error of the API that they show. The node tries again by itself.
-  effects: [changes-etcd]
-  source: rancher/rke2#4266
 certificate-expired:
   match: ['^(?!.*webhook).*certificate has expired']
   meaning: a certificate has expired, or the host's clock is wrong
@@ -169,7 +162,7 @@ critical-settings:
 newer-than-datastore:
   match: ['newer than datastore']
   meaning: the quoted files differ from the cluster's copies, and are newer
-  repair: Keep a copy of them. If passwd is among them and no `token` is set, set it to the content of server/token. If encryption-config.json is among them, first make sure that no Secret depends on a key that only this file has.
+  repair: Keep a copy of them. If passwd is among them, take back any change of `agent-token`, and if no `token` is set, set it to the content of server/token. If encryption-config.json is among them, first make sure that no Secret depends on a key that only this file has.
   effects: [harmless]
   edits: in-part
   source: rancher/rke2#4034

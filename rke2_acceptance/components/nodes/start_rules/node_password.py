@@ -8,6 +8,7 @@ import re
 from functools import lru_cache
 from typing import TYPE_CHECKING, Any, Final
 
+from rke2_acceptance.cluster.inventory.cluster import Role
 from rke2_acceptance.cluster.queries.findings import Finding, Fix, Level
 from rke2_acceptance.cluster.queries.kube.configuration import Secret
 from rke2_acceptance.cluster.queries.kube.model import parse_object
@@ -61,18 +62,22 @@ def check_node_password(
     if findings := check_password_not_empty(file, repair):
         yield from findings
         return
+    # A server verifies its own password against the file, and only logs that the Secret differs.
+    is_server = node.role is Role.CONTROL_PLANE
     try:
         rejected = is_rejected(file, response)
     except InconclusiveError:
         # A node is resumed to repair it, and it may be the one that took the API down.
-        if not is_resumed:
+        if not (is_resumed or is_server):
             raise
         yield Finding("its node password could not be verified", level=Level.WARN)
         return
     if rejected:
         state = "is not the one that it has registered" if file.exists else "is missing"
+        effect = "RKE2 would log a mismatch" if is_server else "the servers would reject the node"
         yield Finding(
-            f"{PASSWORD_PATH} {state}, so the servers would reject the node",
+            f"{PASSWORD_PATH} {state}, so {effect}",
+            level=Level.WARN if is_server else Level.FAIL,
             hint=Fix(
                 "restore the file; if it is lost, run this right before the restart: "
                 f"{delete_secret}",

@@ -56,7 +56,7 @@ def check_settings_on_disk(
     yield from check_values(startup, proven)
     yield from check_ignored_keys(node, startup)
     if node.role is Role.CONTROL_PLANE:
-        yield from check_shared_settings(node, startup, servers)
+        yield from check_shared_settings(node, startup, servers, is_before_stop=True)
         yield from check_same_datastore(startup, servers)
         yield from _check_certificate_names(ctx, node, startup)
 

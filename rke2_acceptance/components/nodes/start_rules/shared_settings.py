@@ -1,7 +1,9 @@
 """Compares the settings that must be equal on all servers with those that the cluster runs with.
 
 RKE2's manual lists them as critical configuration values, and K3s has them in the structure
-`CriticalControlArgs`. `cni` decides which charts a server installs for the whole cluster.
+`CriticalControlArgs`, whose other fields RKE2 sets itself. A server that joins compares them with
+those of the server that it contacts, and exits if one differs. It does not compare `cni` and
+`disable-kube-proxy`, but they apply to the whole cluster too.
 """
 
 from __future__ import annotations
@@ -35,6 +37,7 @@ _DEFAULTS: Final = {
     "disable-cloud-controller": "false",
     "disable-kube-proxy": "false",
     "embedded-registry": "false",
+    "enable-servicelb": "false",
     "supervisor-metrics": "false",
 }
 SHARED_KEYS: Final = tuple(_DEFAULTS)
@@ -79,11 +82,18 @@ def _normalize_address(value: str) -> str:
 
 
 def check_shared_settings(
-    node: Node, startup: StartupSettings, servers: ServerSettings, reference: str = ""
+    node: Node,
+    startup: StartupSettings,
+    servers: ServerSettings,
+    reference: str = "",
+    *,
+    is_before_stop: bool = False,
 ) -> Iterator[Finding]:
     """Yield a finding for each shared setting with which the server would not fit the cluster.
 
     `reference` is what the messages call the servers. Among equal votes, the first one wins.
+    A difference with which the server already runs is a warning. Before a stop, it is a failure if
+    it keeps servers from joining each other, because a restore or a replacement would need that.
     """
     mismatched = set()
     for key in SHARED_KEYS:
@@ -92,6 +102,8 @@ def check_shared_settings(
             continue
         if finding := _check_key(key, node, startup, servers, reference):
             mismatched.add(key)
+            if is_before_stop and key not in _API_SERVER_KEYS:
+                finding = finding.copy_with(level=Level.FAIL)
             yield finding
 
 
@@ -130,9 +142,8 @@ def _check_key(
     observed = f"its `{key}` is {quote_value(value)}{'' if is_set else ' by default'}"
     source = f"{reference} has" if reference else "the cluster runs with"
     comparison = f"but {source} {quote_value(expected)}"
-    if not is_fixed and running.get(node) == value:
-        return Finding(observed, expected=comparison, level=Level.WARN)
+    level = Level.WARN if not is_fixed and running.get(node) == value else Level.FAIL
     ending = "" if is_fixed else ", or make the same change on every server first"
     # A restart applies even a fixed setting, because the cluster already has that value.
     hint = startup.advise(key, f"set `{key}` to {quote_value(expected)}", ending)
-    return Finding(observed, expected=comparison, hint=hint)
+    return Finding(observed, expected=comparison, hint=hint, level=level)

@@ -2,9 +2,7 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
-from functools import partial
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, Final
 
 from rke2_acceptance.cluster.inventory.cluster import Role
 from rke2_acceptance.cluster.queries.findings import Finding, Fix, Level
@@ -15,7 +13,7 @@ from rke2_acceptance.common.findings.repairs import Edit, Effect
 from rke2_acceptance.components.nodes.setting_keys import get_value
 from rke2_acceptance.components.nodes.setting_values import TokenDigest, quote_value
 from rke2_acceptance.components.nodes.startup import Startup
-from rke2_acceptance.components.nodes.tokens import Tokens
+from rke2_acceptance.components.nodes.tokens import PASSWD_PATH, Tokens
 
 if TYPE_CHECKING:
     from collections.abc import Generator, Mapping, Sequence
@@ -27,41 +25,36 @@ if TYPE_CHECKING:
     from rke2_acceptance.components.nodes.startup import StartupSettings
 
 
-@dataclass(frozen=True, slots=True)
-class ClusterTokens:
-    """The cluster's `token` and `agent-token`, and the `agent-token` in each server's settings."""
+type ClusterTokens = Mapping[str, tuple[Node, TokenDigest] | Unknown]
+"""The cluster's `token` and `agent-token`, each with a server that has stored it."""
 
-    current: Mapping[str, tuple[Node, TokenDigest] | Unknown]
-    agent_tokens: Mapping[Node, TokenDigest | Unknown | None]
+PASSWD_ERROR: Final = '"cred/passwd newer than datastore"'
+_KEYS: Final = ("token", "agent-token")
 
 
 def read_cluster_tokens(ctx: Context, nodes: Sequence[Node]) -> Query[ClusterTokens]:
     """Return what the tokens of these nodes have to be compared with."""
     tokens = ctx.query(Tokens)
     servers = ctx.cluster.control_planes
-    peers = servers if any(node.role is Role.CONTROL_PLANE for node in nodes) else ()
-    current, agent_tokens, _ = yield (
-        {
-            key: or_unknown(tokens.current.subquery(servers, key))
-            for key in ("token", "agent-token")
-        },
-        {node: or_unknown(tokens.configured.subquery(node, "agent-token")) for node in peers},
+    current: ClusterTokens
+    current, _ = yield (
+        {key: or_unknown(tokens.current.subquery(servers, key)) for key in _KEYS},
         # These are read again below, but then they need no round trips of their own.
-        [or_unknown(tokens.configured.subquery(node, "token")) for node in nodes],
+        [or_unknown(tokens.configured.subquery(node, key)) for node in nodes for key in _KEYS],
     )
-
-    return ClusterTokens(current, agent_tokens)
+    return current
 
 
 def check_node_token(
-    ctx: Context, cluster_tokens: ClusterTokens, node: Node
+    ctx: Context, cluster_tokens: ClusterTokens, node: Node, *, has_node_object: bool = True
 ) -> Generator[Any, Any]:
-    """Yield a finding if the cluster would reject the node at its next start."""
+    """Yield a finding if the node's tokens would keep it from starting.
+
+    The certificate of an agent logs it in only while the cluster has its Node.
+    """
     tokens = ctx.query(Tokens)
-    agent_tokens = cluster_tokens.agent_tokens
-    known = {key: require_known(result) for key, result in cluster_tokens.current.items()}
+    known = {key: require_known(result) for key, result in cluster_tokens.items()}
     startup = yield ctx.query(Startup).settings.subquery(node)
-    advise = partial(_build_advice, ctx, startup, known)
     token = yield tokens.configured.subquery(node, "token")
     digests = {key: digest for key, (_, digest) in known.items()}
     if token is None and _uses_stored_token(node, startup):
@@ -69,11 +62,31 @@ def check_node_token(
         if token and get_value(startup.values, "server"):
             observed = "it has `server` but no `token`, so it starts only while it has its data"
             yield Finding(observed, level=Level.WARN)
+    is_server = node.role is Role.CONTROL_PLANE
     if finding := check_token(node, startup, token, digests):
-        key = "token" if node.role is Role.CONTROL_PLANE else "agent-token"
-        yield finding if finding.level is Level.WARN else finding.copy_with(hint=advise(key))
-    if node in agent_tokens and (finding := _check_agent_token(node, agent_tokens, digests)):
+        if finding.level is Level.FAIL:
+            key = "token" if is_server else "agent-token"
+            server, digest = known[key]
+            name = "token" if digest.password == digests["token"].password else key
+            finding = finding.copy_with(hint=advise_copy(ctx, startup, "token", server, name))
+        if not is_server and has_node_object and _is_well_formed(token, digests["token"]):
+            certificate = f"{DATA_DIR}/agent/client-kubelet.crt"
+            if not (yield ctx.query(Startup).missing_paths.subquery(node, [certificate])):
+                details = ["it starts only while it can log in with its certificate"]
+                finding = finding.copy_with(level=Level.WARN, details=details)
         yield finding
+    if is_server:
+        yield from _check_agent_token(ctx, node, startup, known)
+
+
+def _is_well_formed(token: TokenDigest | None, current: TokenDigest) -> bool:
+    """Return whether RKE2 gets as far as the login, which needs a token that names no other CA."""
+    return token is not None and not token.is_malformed and not _names_other_ca(token, current)
+
+
+def _names_other_ca(token: TokenDigest, current: TokenDigest) -> bool:
+    """Return whether both tokens have the hash of a CA, and those differ."""
+    return bool(token.authority and current.authority and token.authority != current.authority)
 
 
 def _uses_stored_token(node: Node, startup: StartupSettings) -> bool:
@@ -101,49 +114,64 @@ def check_token(
     # A bootstrap token expires by design, and the agent then uses its certificate.
     if not is_known and (is_server or not token.is_bootstrap):
         return Finding(f"its token is not the cluster's{' server token' if is_server else ''}")
-    authority = current["token"].authority
-    if token.authority and authority and token.authority != authority:
+    if _names_other_ca(token, current["token"]):
         level = Level.WARN if node.runs_etcd else Level.FAIL
         return Finding("its token has the hash of another CA than the cluster's", level=level)
     return None
 
 
 def _check_agent_token(
-    node: Node,
-    configured: Mapping[Node, TokenDigest | Unknown | None],
-    current: Mapping[str, TokenDigest],
-) -> Finding | None:
-    """Return a finding if the server would expect another token from agents than it does now."""
-    passwords = {
-        server: (token or current["token"]).password
-        for server, token in configured.items()
-        if token is None or isinstance(token, TokenDigest)
-    }
-    require_known(configured[node])
-    if passwords[node] == current["agent-token"].password:
-        return None
-    if len(set(passwords.values())) == 1:
-        observed = "a restart will change its `agent-token`, so the agents will need the new one"
-        return Finding(observed, level=Level.WARN)
-    return Finding(
-        "its `agent-token` is neither the cluster's nor that of all other servers",
-        hint=Fix(
-            "give every server the same `agent-token`, or none", Effect.HARMLESS, edits=Edit.SETTING
-        ),
-    )
-
-
-def _build_advice(
     ctx: Context,
+    node: Node,
     startup: StartupSettings,
     current: Mapping[str, tuple[Node, TokenDigest]],
-    key: str,
-) -> Fix:
-    """Return the advice to copy the cluster's `token` or `agent-token` to the node."""
-    server, digest = current[key]
-    name = "token" if digest.password == current["token"][1].password else key
+) -> Generator[Any, Any]:
+    """Yield a finding if the server has, or has started with, another token for the agents.
+
+    Each start compares `cred/passwd` with the datastore's copy, and then rewrites only the file
+    from the settings. A new `agent-token` therefore starts once, even if all servers have it.
+    """
+    tokens = ctx.query(Tokens)
+    _, token = current["token"]
+    source, expected = current["agent-token"]
+    configured, stored_token, stored = yield (
+        tokens.configured.subquery(node, "agent-token"),
+        tokens.stored.subquery(node, "token"),
+        tokens.stored.subquery(node, "agent-token"),
+    )
+    if (configured or token).password != expected.password:
+        if expected.password == token.password:
+            hint = advise_removal(startup)
+        else:
+            hint = advise_copy(ctx, startup, "agent-token", source, "agent-token")
+        details = [f"RKE2 would start at most once, and then exit with {PASSWD_ERROR}"]
+        yield Finding("its `agent-token` is not the cluster's", details=details, hint=hint)
+    # A rotation of the server token makes the datastore's copy the newer one.
+    is_current = stored_token and stored_token.password == token.password
+    has_changed = is_current and stored and stored.password != expected.password
+    if has_changed and (yield tokens.passwd_modified.subquery(node)):
+        move = f"sudo mv {PASSWD_PATH} {DATA_DIR}/server/passwd.before-restart"
+        advice = (
+            "once its `agent-token` is the cluster's, run this right before the restart, so that "
+            f"RKE2 writes the cluster's copy: {adapt_command(ctx.cluster, node.name, move)}"
+        )
+        yield Finding(
+            "it has started with another `agent-token` than the cluster's",
+            details=[f"its next start would exit with {PASSWD_ERROR}"],
+            hint=Fix(advice, Effect.HARMLESS),
+        )
+
+
+def advise_removal(startup: StartupSettings) -> Fix:
+    """Return the advice to remove a server's token for the agents."""
+    key = "agent-token-file" if get_value(startup.values, "agent-token-file") else "agent-token"
+    return startup.advise(key, f"remove `{key}`")
+
+
+def advise_copy(ctx: Context, startup: StartupSettings, key: str, server: Node, name: str) -> Fix:
+    """Return the advice to set the token `key` to the one that a server has stored as `name`."""
     command = adapt_command(ctx.cluster, server.name, f"sudo cat {DATA_DIR}/server/{name}")
-    path = get_value(startup.values, "token-file")
-    place = quote_value(path) if path else "`token` in RKE2's configuration"
+    path = get_value(startup.values, f"{key}-file")
+    place = quote_value(path) if path else f"`{key}` in RKE2's configuration"
     advice = f"set {place} to the output of this:\non {server.name}: {command}"
     return Fix(advice, Effect.HARMLESS, edits=Edit.SETTING)

@@ -114,10 +114,17 @@ async def _replace_runtime(world: World, host: Host) -> None:
 
 
 async def _stall_if_failing(world: World, host: Host) -> None:
-    """Never return if the host has the fault `start-fails`."""
-    if stall := world.faults.stalled_starts.get(host.name):
+    """Never return if the host has the fault `start-fails`. systemd repeats a start that exits."""
+    while stall := world.faults.stalled_starts.get(host.name):
+        count = len(host.journal)
         stall()
-        await world.timeline.sleep(math.inf)
+        if not any("level=fatal" in entry.message for entry in host.journal[count:]):
+            await world.timeline.sleep(math.inf)
+        name = layers.get_rke2_unit(host)
+        text = f"{name}: Main process exited, code=exited, status=1/FAILURE"
+        journal.write_journal_entry(world, host, name, text, program="systemd")
+        await world.timeline.sleep(world.delays.server_restart)
+        host.units[name] = replace(host.units[name], restarts=host.units[name].restarts + 1)
 
 
 def cancel_start(host: Host) -> None:
@@ -153,7 +160,9 @@ async def _restart_until_started(world: World, host: Host) -> int:
         _log_systemd_message(world, host, f"{SERVER_UNIT}: Failed with result 'exit-code'.")
         host.units[SERVER_UNIT] = replace(unit, sub="auto-restart", result="exit-code", pid=0)
         await world.timeline.sleep(world.delays.server_restart)
-        host.units[SERVER_UNIT] = replace(unit, sub="start", restarts=unit.restarts + 1)
+        host.units[SERVER_UNIT] = replace(
+            unit, sub="start", restarts=unit.restarts + 1, started=world.now(host)
+        )
         _log_systemd_message(world, host, "Starting {}...")
     return 0
 

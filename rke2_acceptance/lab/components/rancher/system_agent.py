@@ -5,6 +5,7 @@ from collections.abc import Mapping
 from datetime import timedelta
 from uuid import NAMESPACE_DNS, uuid5
 
+from rke2_acceptance.lab.components.nodes import passwd
 from rke2_acceptance.lab.model.host import Host, SystemdUnit
 from rke2_acceptance.lab.model.layout import Machine, MachineRole
 from rke2_acceptance.lab.model.world import World
@@ -38,7 +39,7 @@ def add_settings(settings: dict[str, str | bool | list[str]], machine: Machine) 
 def install(world: World, host: Host, settings: Mapping[str, object], server_token: str) -> None:
     """Start the agent, and write its files. They are JSON, and agents have a token of their own."""
     prefix, _, password = server_token.partition("::server:")
-    agent_password = world.seed.derive_hex("agent token", digits=54)
+    agent_password = passwd.get_stored_agent_password(world)
     tokens = {"token": agent_password}
     if host.machine.role is MachineRole.CONTROL_PLANE:
         tokens = {"token": password, "agent-token": agent_password}

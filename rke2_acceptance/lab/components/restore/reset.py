@@ -14,6 +14,7 @@ from rke2_acceptance.lab.api.objects import ObjectStore
 from rke2_acceptance.lab.components.etcd import membership
 from rke2_acceptance.lab.components.etcd.etcd import EtcdCluster, EtcdMember
 from rke2_acceptance.lab.components.etcd.membership import generate_member_name, is_bootstrap_server
+from rke2_acceptance.lab.components.nodes import passwd
 from rke2_acceptance.lab.components.nodes.servers import STATIC_POD_PROCESSES
 from rke2_acceptance.lab.components.restore import snapshots
 from rke2_acceptance.lab.contents.populate import populate_new_cluster
@@ -217,6 +218,7 @@ class ClusterReset:
         for port in range(40100, 40110) if outcome is ClusterResetOutcome.ERRORS_FIRST else ():
             log("error", f"Sending HTTP/1.1 503 response to 127.0.0.1:{port}")
         log("warning", "Updating bootstrap data on disk from datastore")
+        passwd.write_from_settings(self._call.world, self._call.host)
         if outcome is ClusterResetOutcome.OLD_WORDING:
             log("info", _RESET_SUCCESS_MESSAGE)
         elif outcome is not ClusterResetOutcome.NO_MESSAGE:

@@ -14,7 +14,6 @@ from rke2_acceptance.cluster.queries.findings import Finding, Fix, Level, split_
 from rke2_acceptance.cluster.queries.host.tcp import Ports, TcpResult
 from rke2_acceptance.cluster.queries.host.units import Units
 from rke2_acceptance.cluster.queries.known_causes import Log
-from rke2_acceptance.cluster.queries.kube.configuration import Secret
 from rke2_acceptance.cluster.queries.kube.kubectl import build_kubectl_get, parse_kubectl_result
 from rke2_acceptance.cluster.queries.kube.nodes import (
     NodeList,
@@ -23,9 +22,8 @@ from rke2_acceptance.cluster.queries.kube.nodes import (
     build_node_list_request,
     parse_nodes,
 )
-from rke2_acceptance.cluster.queries.kube.objects import parse_response_or_none
 from rke2_acceptance.cluster.queries.query import Observer, or_unknown
-from rke2_acceptance.cluster.queries.requests import HostCommand, KubeGet
+from rke2_acceptance.cluster.queries.requests import HostCommand
 from rke2_acceptance.cluster.queries.results import (
     ParseError,
     Unknown,
@@ -136,7 +134,6 @@ class Evidence:
         endangered_mounts: The mounts with RKE2's data that its `rke2-killall.sh` could remove.
         is_restore_open: Whether this node or a server has the start guard of a restore.
         is_etcd_split: Whether the servers form more than one etcd cluster.
-        lacks_password_secret: Whether the API says that the node's password has no Secret.
         ready_namesake: The name under which it registers, if a Ready Node has that name although
             RKE2 does not run here.
         other_ends: What the other servers have observed of the node.
@@ -158,7 +155,6 @@ class Evidence:
     endangered_mounts: tuple[str, ...] | Unknown = ()
     is_restore_open: bool = False
     is_etcd_split: bool = False
-    lacks_password_secret: bool = False
     ready_namesake: str = ""
     other_ends: Sequence[OtherEnd] = ()
     host: HostEvidence = field(default_factory=HostEvidence)
@@ -206,7 +202,6 @@ def query_evidence(
         or_unknown(_query_pinned_server(ctx, node)),
         or_unknown(ctx.query(Killall).endangered_mounts.subquery(node)),
         ctx.query(RestoreGuards).is_any_guarded.subquery([node, *_list_other_servers(ctx, node)]),
-        or_unknown(_is_password_secret_missing(ctx, node, state)),
         [or_unknown(query_other_end(ctx, node, server, _PROBE_SECONDS)) for server in servers],
         query_host_evidence(ctx, node, servers[:_MAX_COMPARED_SERVERS]),
         or_unknown(_query_ready_namesake(ctx, node, state)),
@@ -216,18 +211,18 @@ def query_evidence(
         or_unknown(_register_moved_registry_passwords(ctx, node)),
         or_unknown(_register_template_passwords(ctx, node)),
     )
-    clock, log_results, results, ports, etcd, pinned, mounts, is_guarded, lacks_secret = answers[:9]
-    other_ends = [end for end in answers[9] if not isinstance(end, Unknown)]
+    clock, log_results, results, ports, etcd, pinned, mounts, is_guarded = answers[:8]
+    other_ends = [end for end in answers[8] if not isinstance(end, Unknown)]
     logs, moved_logs = log_results
     findings = [Finding(row) for rows in results if not isinstance(rows, Unknown) for row in rows]
     violations = [finding for finding in findings if finding.level is Level.FAIL]
-    host: HostEvidence = answers[10]
+    host: HostEvidence = answers[9]
     codes = {finding.code for finding in violations}
     violations += [finding for finding in host.violations if finding.code not in codes]
     now = parse_stdout(require_success(clock), parse_epoch_timestamp)
     has_blocked_port = not isinstance(ports, Unknown) and _is_blocked(ports, etcd.working_peers)
-    measured = evaluate_preconditions(state, etcd, ports).union(answers[13] or ())
-    ready_namesake = "" if isinstance(answers[11], Unknown) else answers[11]
+    measured = evaluate_preconditions(state, etcd, ports).union(answers[12] or ())
+    ready_namesake = "" if isinstance(answers[10], Unknown) else answers[10]
     if ready_namesake:
         measured -= {Precondition.NODE_IS_NOT_READY}
     if any(end.is_blocked for end in other_ends):
@@ -246,12 +241,11 @@ def query_evidence(
         pinned_server="" if isinstance(pinned, Unknown) else pinned,
         endangered_mounts=mounts,
         is_restore_open=is_guarded or ctx.has_open_restore,
-        is_etcd_split=len(answers[12]) > 1,
-        lacks_password_secret=lacks_secret is True,
+        is_etcd_split=len(answers[11]) > 1,
         ready_namesake=ready_namesake,
         other_ends=other_ends,
         host=host,
-        listeners=() if isinstance(answers[14], Unknown) else answers[14],
+        listeners=() if isinstance(answers[13], Unknown) else answers[13],
         error_id=error_id,
     )
 
@@ -316,15 +310,6 @@ def _query_pinned_server(ctx: Context, node: Node) -> Query[str]:
     files = yield read_files(node, [_KUBELET_KUBECONFIG], are_defaults=True)
     matches = (_REMOTE_SERVER.search(file.read_text()) for file in files.values())
     return next((match[1] for match in matches if match), "")
-
-
-def _is_password_secret_missing(ctx: Context, node: Node, state: NodeState) -> Query[bool]:
-    """Return whether a node that has not started is known to have no Secret for its password."""
-    if state.is_running or isinstance(state.registered, Unknown):
-        return False
-    path = Secret.path_of(f"{node.name}.node-password.rke2", "kube-system")
-    response = yield KubeGet(path, ctx.limits.kubectl, secret=True)
-    return parse_response_or_none(response, lambda _text: True) is None
 
 
 def _query_ready_namesake(ctx: Context, node: Node, state: NodeState) -> Query[str]:

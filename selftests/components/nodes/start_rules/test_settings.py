@@ -111,14 +111,14 @@ def test_a_shared_setting_has_one_spelling(text, key, expected):
     assert get_effective_value(parse_values(text), key) == expected
 
 
-def compare(text, *, peers_on_disk="", running="", node=SERVER, reference=""):
+def compare(text, *, peers_on_disk="", running="", node=SERVER, reference="", **options):
     """Check a server whose peers run with the defaults."""
     startup = parse_startup(text)
     servers = ServerSettings(
         on_disk=dict.fromkeys(PEERS, parse_values(peers_on_disk)) | {node: startup.values},
         running={peer: {} for peer in PEERS} | {node: parse_values(running)},
     )
-    return check_shared_settings(node, startup, servers, reference)
+    return check_shared_settings(node, startup, servers, reference, **options)
 
 
 @pytest.mark.parametrize(
@@ -139,6 +139,16 @@ def test_only_some_shared_settings_can_be_changed_one_server_at_a_time(text, is_
     (finding,) = compare(text)
     assert ("on every server first" in finding.hint) is not is_fixed
     assert "by default" not in finding
+
+
+@pytest.mark.parametrize(
+    ("key", "level"),
+    [("supervisor-metrics", "FAIL"), ("enable-servicelb", "FAIL"), ("disable-kube-proxy", "WARN")],
+)
+def test_before_a_stop_the_servers_must_be_able_to_join_each_other(key, level):
+    text = f"{key}: true"
+    assert_findings(compare(text, running=text, is_before_stop=True), f"{level}: set `{key}`")
+    assert_findings(compare(text, running=text, peers_on_disk=text, is_before_stop=True))
 
 
 def test_a_derived_setting_hides_no_other_difference():

@@ -4,6 +4,7 @@ from dataclasses import replace
 
 import pytest
 
+from rke2_acceptance.cluster.transport.adaptation import DATA_DIR
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.components.nodes.setting_values import TokenDigest
 from rke2_acceptance.components.nodes.start_rules import tokens
@@ -15,7 +16,7 @@ from selftests.components.nodes.fake_queries import (
     parse_startup,
     run,
 )
-from selftests.components.nodes.stock_hosts import AGENT, CLUSTER, SERVER
+from selftests.components.nodes.stock_hosts import AGENT, SERVER
 
 TOKEN = TokenDigest("server", "ca", is_bootstrap=False)
 AGENT_TOKEN = replace(TOKEN, password="agent")
@@ -23,13 +24,34 @@ OTHER = replace(TOKEN, password="other")
 BOOTSTRAP = replace(OTHER, is_bootstrap=True)
 OTHER_CA = replace(TOKEN, authority="other")
 JOINS = "server: https://192.0.2.1:9345"
+CERTIFICATE = {f"{DATA_DIR}/agent/client-kubelet.crt": ""}
 
 
-def check(node, token, text="", *, server_token=TOKEN, agent_token=AGENT_TOKEN, configured=None):
-    """Check a node that has stored the cluster's token, and is configured with this one."""
-    ctx = build_context(settings=parse_startup(text, node), configured=token, stored=TOKEN)
+def check(
+    node,
+    token,
+    text="",
+    *,
+    server_token=TOKEN,
+    agent_token=AGENT_TOKEN,
+    configured=None,
+    stored=None,
+    passwd_modified=1,
+    files=None,
+    **options,
+):
+    """Check a node with this `token`, whose other tokens are the cluster's by default."""
+    in_settings = {"token": token, "agent-token": agent_token} | (configured or {})
+    on_disk = {"token": TOKEN, "agent-token": agent_token} | (stored or {})
+    ctx = build_context(
+        files=files,
+        settings=parse_startup(text, node),
+        configured=lambda _, key: in_settings[key],
+        stored=lambda _, key: on_disk[key],
+        passwd_modified=passwd_modified,
+    )
     current = {"token": (SERVER, server_token), "agent-token": (SERVER, agent_token)}
-    return tokens.check_node_token(ctx, tokens.ClusterTokens(current, configured or {}), node)
+    return tokens.check_node_token(ctx, current, node, **options)
 
 
 @pytest.mark.parametrize(
@@ -74,7 +96,7 @@ def test_only_a_server_that_need_not_log_in_can_use_its_stored_token(node, text,
 def test_a_joining_server_without_any_token_fails():
     ctx = build_context(settings=parse_startup(JOINS), configured=None, stored=None)
     current = dict.fromkeys(["token", "agent-token"], (SERVER, TOKEN))
-    steps = tokens.check_node_token(ctx, tokens.ClusterTokens(current, {}), SERVER)
+    steps = tokens.check_node_token(ctx, current, SERVER)
     assert_findings(steps, "FAIL: it has no token")
 
 
@@ -93,29 +115,49 @@ def test_the_advice_names_the_token_for_the_role_and_its_place(node, agent_token
 
 
 @pytest.mark.parametrize(
-    ("current", "configured", "expected"),
+    ("token", "has_node_object", "expected"),
     [
-        (AGENT_TOKEN, (AGENT_TOKEN, OTHER, OTHER), ""),
-        (TOKEN, (None, OTHER, OTHER), ""),
-        (AGENT_TOKEN, (OTHER, OTHER, OTHER), "WARN: will change its `agent-token`"),
-        (AGENT_TOKEN, (OTHER, OTHER, NO_ANSWER), "WARN: will change its `agent-token`"),
-        (AGENT_TOKEN, (None, None, TOKEN), "WARN: will change its `agent-token`"),
-        (AGENT_TOKEN, (OTHER, OTHER, AGENT_TOKEN), "FAIL: is neither the cluster's"),
-        (AGENT_TOKEN, (OTHER, OTHER, None), "FAIL: is neither the cluster's"),
+        (OTHER, True, "WARN: with its certificate"),
+        (OTHER, False, "FAIL: is not the cluster's"),
+        (replace(OTHER, authority="other"), True, "FAIL: is not the cluster's"),
+        (replace(OTHER, is_malformed=True), True, "FAIL: is not the cluster's"),
+        (None, True, "FAIL: it has no token"),
+        (AGENT_TOKEN, True, ""),
     ],
 )
-def test_the_agent_token_may_change_only_on_all_servers(current, configured, expected):
-    by_server = dict(zip(CLUSTER.control_planes, configured, strict=True))
-    assert_findings(check(SERVER, TOKEN, agent_token=current, configured=by_server), expected)
+def test_a_joined_agent_does_not_need_the_right_password(token, has_node_object, expected):
+    steps = check(AGENT, token, files=CERTIFICATE, has_node_object=has_node_object)
+    assert_findings(steps, expected)
+
+
+@pytest.mark.parametrize(
+    ("current", "configured", "text", "expected"),
+    [
+        (AGENT_TOKEN, AGENT_TOKEN, "", ""),
+        (TOKEN, None, "", ""),
+        (TOKEN, TOKEN, "", ""),
+        (AGENT_TOKEN, OTHER, "", "FAIL: set `agent-token` in RKE2's configuration"),
+        (AGENT_TOKEN, OTHER, "agent-token-file: /etc/t", "FAIL: set /etc/t"),
+        (AGENT_TOKEN, None, "", "FAIL: /server/agent-token"),
+        (TOKEN, OTHER, "", "FAIL: remove `agent-token` in"),
+        (TOKEN, OTHER, "agent-token-file: /etc/t", "FAIL: remove `agent-token-file` in"),
+    ],
+)
+def test_the_agent_token_must_not_change(current, configured, text, expected):
+    steps = check(SERVER, TOKEN, text, agent_token=current, configured={"agent-token": configured})
+    assert_findings(steps, expected)
+
+
+@pytest.mark.parametrize(
+    ("stored_token", "passwd_modified", "expected"),
+    [(TOKEN, 1, "FAIL: sudo mv"), (TOKEN, None, ""), (OTHER, 1, "")],
+    ids=["changed", "moved aside", "rotated elsewhere"],
+)
+def test_a_server_that_started_with_another_agent_token(stored_token, passwd_modified, expected):
+    stored = {"token": stored_token, "agent-token": OTHER}
+    assert_findings(check(SERVER, TOKEN, stored=stored, passwd_modified=passwd_modified), expected)
 
 
 def test_an_agent_token_that_cannot_be_read_is_inconclusive():
     with pytest.raises(InconclusiveError, match="no answer"):
-        run(check(SERVER, TOKEN, configured={SERVER: NO_ANSWER}))
-
-
-@pytest.mark.parametrize(("node", "servers"), [(SERVER, CLUSTER.control_planes), (AGENT, ())])
-def test_the_agent_tokens_of_the_servers_are_read_only_for_a_server(node, servers):
-    ctx = build_context(current=(SERVER, TOKEN), configured=OTHER)
-    result = run(tokens.read_cluster_tokens(ctx, [node]))
-    assert result.agent_tokens == dict.fromkeys(servers, OTHER)
+        run(check(SERVER, TOKEN, configured={"agent-token": NO_ANSWER}))

@@ -91,7 +91,6 @@ def test_every_cause_has_a_source_and_complete_texts():
         assert cause.meaning.format(program="etcd")
         assert cause.repair.endswith(".")
         assert cause.if_member_runs in {"", *KNOWN.causes}
-        assert cause.if_password_is_not_stored in {"", *KNOWN.causes}
         assert cause.disruptive is None or cause.disruptive.requires
 
 

@@ -33,8 +33,6 @@ from selftests.components.nodes.stock_hosts import AGENT, CLUSTER, SERVER, addre
 from selftests.operations.rolls.refusals.answers import (
     RUNNING,
     STOPPED,
-    build_not_found,
-    build_response,
 )
 
 PEERS = CLUSTER.control_planes[1:]
@@ -62,7 +60,6 @@ def collect(monkeypatch):
             "query_etcd_state": EtcdState(OPEN, [], False, False),
             "_query_pinned_server": "",
             "_query_listeners": [],
-            "_is_password_secret_missing": False,
             "_query_ready_namesake": "",
             "query_other_end": SimpleNamespace(is_blocked=False),
             "query_host_evidence": HostEvidence(),
@@ -118,17 +115,14 @@ def test_a_port_can_be_blocked_at_either_end(collect, results, is_blocked, is_kn
 
 
 def test_what_cannot_be_read_is_no_evidence(collect):
-    known = collect(_query_pinned_server="a:6443", _is_password_secret_missing=True)
+    known = collect(_query_pinned_server="a:6443")
     assert known.pinned_server == "a:6443"
-    assert known.lacks_password_secret
     assert known.is_member_running
     unknown = collect(
         _query_pinned_server=NO_ANSWER,
-        _is_password_secret_missing=NO_ANSWER,
         query_etcd_state=EtcdState(NO_ANSWER, [], False, False),
     )
     assert unknown.pinned_server == ""
-    assert not unknown.lacks_password_secret
     assert not unknown.is_member_running
 
 
@@ -198,22 +192,6 @@ def test_the_kubelet_s_log_is_read_where_its_settings_put_it(settings, expected)
 def test_only_an_agent_can_be_pinned_to_a_server(node, server, expected):
     ctx = build_context(files={evidence._KUBELET_KUBECONFIG: f"  server: https://{server}\n"})
     assert run(evidence._query_pinned_server(ctx, node)) == expected
-
-
-@pytest.mark.parametrize(
-    ("state", "exists", "expected"),
-    [
-        (DOWN, False, True),
-        (DOWN, True, False),
-        (STARTED, False, False),
-        (replace(DOWN, registered=NO_ANSWER), False, False),
-    ],
-)
-def test_the_password_s_secret_is_missing_only_if_the_api_says_so(state, exists, expected):
-    name = f"{SERVER.name}.node-password.rke2"
-    response = build_response({}) if exists else build_not_found(name)
-    steps = evidence._is_password_secret_missing(build_context(), SERVER, state)
-    assert run(steps, response) is expected
 
 
 @pytest.mark.parametrize(("text", "expected"), [("private-registry: /a", ["/a"]), ("", [])])

@@ -218,6 +218,7 @@ BROKEN = {
     "no token": ([without("token"), remove(f"{DATA}/server/token")], "rejoin", "no token"),
     "no token file": ([drop_in("token-file: /etc/token")], "rejoin", "/etc/token"),
     "one agent token": ([drop_in("agent-token: not-the-right-one")], "rejoin", "agent-token"),
+    "agent token everywhere": (everywhere("agent-token: for-agents"), "rejoin", "datastore"),
     "audit policy": ([drop_in("audit-policy-file: /etc/a.yaml")], "prerequisites", "logs nothing"),
     "admission file": (
         [drop_in("kube-apiserver-arg: [--admission-control-config-file=/etc/a.yaml]")],
@@ -295,7 +296,6 @@ HEALTHY = {
     "token as a flag": [drop_in("token: overridden"), flags("\\\n  --token=SECRET")],
     "token file": [without("token"), drop_in("token-file: /etc/t"), file("/etc/t", "SECRET\r\n")],
     "generated token": [without("token"), without("server")],
-    "agent token everywhere": everywhere("agent-token: for-the-agents"),
     "change on all servers": everywhere("embedded-registry: true\ncni: multus,canal"),
     "migration": [drop_in("ingress-controller: [traefik, ingress-nginx]")],
     "mounted file": [
@@ -343,7 +343,7 @@ def test_a_healthy_server_may_go(lab, case):
         ),
         (f"{JOIN}token: for-the-agents", None),
         (f"{JOIN}token: abcdef.0123456789abcdef", None),
-        (f"{JOIN}token: wrong", "rejoin"),
+        (f"{JOIN}token: wrong", None),
         (f"{JOIN}token: K10{'0' * 64}::server:SECRET", "rejoin"),
         (JOIN, "rejoin"),
         (f"{JOIN}token: SECRET\nnode-ip: 192.0.2.99", "configuration"),

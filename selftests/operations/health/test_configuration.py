@@ -35,6 +35,12 @@ def test_only_a_setting_that_rke2_ignores_is_a_warning(lab, text, level, phrase)
     assert phrase in result.text
 
 
+@pytest.mark.thorough
+def test_a_drop_in_also_reaches_an_agent(lab):
+    result = lab.run("H13", fault("config-drop-in", node="rke-platform01", text="a: b\n c: d"))
+    assert result.levels == {"H13.fatal-setting rke-platform01": "FAIL"}
+
+
 API_DOWN = fault("api-answers", request="/api/v1/nodes", status=503)
 NEW_CHOICE = "ingress-controller: future"
 ENDPOINT = "datastore-endpoint: https://192.0.2.9:2379"

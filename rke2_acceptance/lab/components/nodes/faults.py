@@ -27,7 +27,7 @@ from rke2_acceptance.lab.model.layout import Machine, MachineRole
 from rke2_acceptance.lab.model.phase import Phase
 from rke2_acceptance.lab.model.pki import Pki
 from rke2_acceptance.lab.model.provision import RKE2_CONFIG_PATH
-from rke2_acceptance.lab.model.world import KEEPALIVED_UNIT, SERVER_UNIT, World
+from rke2_acceptance.lab.model.world import AGENT_UNIT, KEEPALIVED_UNIT, SERVER_UNIT, World
 
 _PLATFORM_LABELS = {"wetopi.io/role": "platform"}
 
@@ -433,7 +433,7 @@ def inject_keepalived_absent(world: World, node: str) -> None:
 )
 def inject_config_line(world: World, node: str, key: str, text: str = "") -> None:
     """Remove `key` and any list below it from config.yaml, and append `text` instead."""
-    if _is_server_enabled(host := require_host(world, node)):
+    if _is_rke2_enabled(host := require_host(world, node)):
         lines = host.files.read(RKE2_CONFIG_PATH).decode()
         remaining = re.sub(rf"(?m)^{re.escape(key)}:.*\n?(^[ -].*\n?)*", "", lines).splitlines()
         host.files.update_entry(
@@ -444,14 +444,14 @@ def inject_config_line(world: World, node: str, key: str, text: str = "") -> Non
 @fault("config-drop-in", "the node has a file in config.yaml.d with this text")
 def inject_config_drop_in(world: World, node: str, text: str, name: str = "50-local.yaml") -> None:
     """Add a file to config.yaml.d, where it overrides config.yaml."""
-    if _is_server_enabled(host := require_host(world, node)):
+    if _is_rke2_enabled(host := require_host(world, node)):
         host.files.add_file(f"{RKE2_CONFIG_PATH}.d/{name}", text.encode(), 0o600)
 
 
 @fault("config-folder-mode", "the directory /etc/rancher/rke2 has this mode")
 def inject_config_folder_mode(world: World, node: str, mode: str = "0755") -> None:
     """Set the mode of /etc/rancher/rke2. The default lets other users list it."""
-    if _is_server_enabled(host := require_host(world, node)):
+    if _is_rke2_enabled(host := require_host(world, node)):
         host.files.update_entry("/etc/rancher/rke2", mode=int(mode, 8))
 
 
@@ -463,6 +463,7 @@ def inject_config_missing(world: World, node: str) -> None:
     require_host(world, node).files.remove(RKE2_CONFIG_PATH)
 
 
-def _is_server_enabled(host: Host) -> bool:
-    """Return whether the rke2-server unit is installed and enabled on the host."""
-    return SERVER_UNIT in host.units and host.units[SERVER_UNIT].file_state == "enabled"
+def _is_rke2_enabled(host: Host) -> bool:
+    """Return whether RKE2's unit is installed and enabled on the server or agent."""
+    units = map(host.units.get, (SERVER_UNIT, AGENT_UNIT))
+    return any(unit and unit.file_state == "enabled" for unit in units)

@@ -63,7 +63,7 @@ def install_release(root: Path) -> None:
 def write_node_settings(node: Container) -> None:
     """Write RKE2's settings that adapt it to the lab, beside the node's config.yaml."""
     values: dict[str, Any] = {
-        # Without these two, RKE2 would fall back to a public registry and a public resolver.
+        # Otherwise containerd would fall back to a public registry, and pods to a public resolver.
         "disable-default-registry-endpoint": True,
         "resolv-conf": "/etc/resolv.conf",
         "kubelet-arg+": [f"config={_KUBELET_CONFIG}", settings.HOUSEKEEPING_ARGUMENT],

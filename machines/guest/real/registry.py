@@ -50,7 +50,7 @@ class _Handler(BaseHTTPRequestHandler):
 
     def _serve(self, *, with_body: bool) -> None:
         """Answer with the file that the URL names by tag or by digest, or with status 404."""
-        if self.path == "/v2/":
+        if self.path.partition("?")[0] == "/v2/":
             self.send_response(http.client.OK)
             self.end_headers()
             return

@@ -2,15 +2,21 @@
 
 from __future__ import annotations
 
-import math
+import re
 from collections import Counter
 from dataclasses import replace
+from enum import Enum, auto
 from typing import TYPE_CHECKING, Final
 
 from rke2_acceptance.cluster.queries.findings import Diagnose, Finding
 from rke2_acceptance.cluster.queries.json_models import as_json
 from rke2_acceptance.cluster.queries.query import Observer, Query, or_unknown, query
-from rke2_acceptance.cluster.queries.results import Unknown, parse_stdout, require_success
+from rke2_acceptance.cluster.queries.results import (
+    ParseError,
+    Unknown,
+    parse_stdout,
+    require_success,
+)
 from rke2_acceptance.cluster.queries.secrets import without_traceback
 from rke2_acceptance.cluster.transport.adaptation import DATA_DIR
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
@@ -30,12 +36,24 @@ from rke2_acceptance.components.nodes.setting_values import (
 from rke2_acceptance.components.nodes.startup import Startup
 
 if TYPE_CHECKING:
-    from collections.abc import Mapping, Sequence
+    from collections.abc import Sequence
 
     from rke2_acceptance.cluster.inventory.cluster import Node
     from rke2_acceptance.components.nodes.startup import StartupSettings
 
 PASSWD_PATH: Final = f"{DATA_DIR}/server/cred/passwd"
+_FILES_OF_A_START: Final = ("cred/passwd", "cred/ipsec.psk", "etc/egress-selector-config.yaml")
+_SKEW_SECONDS: Final = 3
+
+
+class PasswdState(Enum):
+    """How a server's `cred/passwd` relates to the copy in the datastore."""
+
+    INTACT = auto()
+    MISSING = auto()
+    """The next start writes that copy."""
+    REWRITTEN = auto()
+    """The last start has put other tokens into it, so the next one exits."""
 
 
 class Tokens(Observer):
@@ -85,10 +103,8 @@ class Tokens(Observer):
         }
         stored = {node: token for node, token in results.items() if isinstance(token, TokenDigest)}
         reasons = [result.reason for result in results.values() if isinstance(result, Unknown)]
-        counts = Counter(token.password for token in stored.values())
-        if key != "token" and len(counts) > 1:
-            return (yield from self._select_agent_token(stored))
         if stored:
+            counts = Counter(token.password for token in stored.values())
             return max(stored.items(), key=lambda row: (row[1].modified, counts[row[1].password]))
         if key != "token" and len(reasons) < len(results):
             return (yield from self.current.subquery(servers, "token"))
@@ -96,33 +112,31 @@ class Tokens(Observer):
         missing = Finding("no server has stored the cluster's token", hint=hint)
         raise InconclusiveError(reasons[0] if reasons else missing)
 
-    def _select_agent_token(
-        self, stored: Mapping[Node, TokenDigest]
-    ) -> Query[tuple[Node, TokenDigest]]:
-        """Return the one of the servers' different agent tokens that the datastore has.
-
-        A rotation of the server token saves that server's `cred/passwd` in the datastore. A new
-        `agent-token` only rewrites the file, so the oldest one with the present token counts.
-        """
-        (_, current), tokens, times = yield (
-            self.current.subquery(list(stored), "token"),
-            {server: self.stored.subquery(server, "token") for server in stored},
-            {server: self.passwd_modified.subquery(server) for server in stored},
-        )
-
-        def rank(server: Node) -> tuple[bool, float]:
-            is_current = tokens[server] and tokens[server].password == current.password
-            return not is_current, times[server] or math.inf
-
-        server = min(stored, key=rank)
-        return server, stored[server]
-
     @query
-    def passwd_modified(self, server: Node) -> Query[int | None]:
-        """Return when the server's file with both tokens was written, or None if it has none."""
-        script = f"[ ! -e {PASSWD_PATH} ] || stat -L -c %Y {PASSWD_PATH}"
-        result = require_success((yield build_root_request(self.cluster, server, script)))
-        return parse_stdout(result, as_json(int)) if result.text.strip() else None
+    def passwd_state(self, server: Node) -> Query[PasswdState]:
+        """Return whether the server's last start has changed its file with both tokens."""
+        paths = " ".join(f"{DATA_DIR}/server/{name}" for name in _FILES_OF_A_START)
+        script = f'stat -L -c "%Y %n" {paths} 2>/dev/null || true'
+        result = yield build_root_request(self.cluster, server, script)
+        return parse_stdout(require_success(result), parse_passwd_state)
+
+
+def parse_passwd_state(text: str) -> PasswdState:
+    """Return the state that the modification times of `_FILES_OF_A_START` show.
+
+    A start writes the three in this order, within a moment. It writes the key only at the cluster's
+    first start, and the egress configuration every time. A copy from the datastore keeps its old
+    time, and a rotation of the token comes after the start.
+    """
+    rows = [re.fullmatch(r"([0-9]{1,12}) /.*/server/(\S+)", line) for line in text.splitlines()]
+    if not all(rows):
+        raise ParseError("a line is not a time and a path")
+    times = {row[2]: int(row[1]) for row in rows if row}
+    passwd, key, egress = (times.get(name, 0) for name in _FILES_OF_A_START)
+    if not passwd:
+        return PasswdState.MISSING
+    is_rewritten = 0 < key < passwd - _SKEW_SECONDS and 0 <= egress - passwd <= 1
+    return PasswdState.REWRITTEN if is_rewritten else PasswdState.INTACT
 
 
 @without_traceback

@@ -357,7 +357,7 @@ def provision_control_plane(world: World, host: Host, pki: Pki | None = None) ->
     files.put(
         f"{server_dir}/node-token", FileEntry(FileType.LINK, 0o777, target=f"{server_dir}/token")
     )
-    files.add_file(passwd.get_path(host), passwd.render(world), 0o600)
+    passwd.provision(world, host)
     pair("server-ca", lambda: issuer.server_ca)
     pair("client-kube-apiserver", issuer.issue_apiserver_client_certificate)
     pair("client-admin", issuer.issue_admin_certificate)

@@ -6,8 +6,13 @@ from types import SimpleNamespace
 
 import pytest
 
+from rke2_acceptance.cluster.queries.context import collect_findings
+from rke2_acceptance.cluster.queries.query import run_query
 from rke2_acceptance.components.nodes.journal import Journal, LogEntry
-from rke2_acceptance.components.nodes.tokens import Tokens
+from rke2_acceptance.components.nodes.start_rules.tokens import (
+    check_node_token,
+    read_cluster_tokens,
+)
 from rke2_acceptance.lab.components.nodes import passwd
 from rke2_acceptance.lab.model.injected_faults import RejoinOutcome
 from rke2_acceptance.operations.diagnosis.examination.failed_start import find_failed_start
@@ -174,14 +179,16 @@ def test_a_start_without_an_exit_has_not_failed():
 
 
 def test_the_lab_starts_only_once_with_a_new_agent_token(lab):
-    for name in SERVERS:
-        lab.on(name, f"cat {SERVER_DIR}/token >{SERVER_DIR}/agent-token")
     add_settings(lab, SECOND, NEW_TOKEN)
     assert restart(lab, SECOND).active == "active"
-    source, _ = Tokens(lab.cluster, LabClient(lab)).current(
-        lab.cluster.control_planes, "agent-token"
+    ctx = lab.build_context(None, None)
+    server = lab.cluster.node(SECOND)
+    tokens = run_query(ctx.client, read_cluster_tokens(ctx, [server]))
+    changed, started = run_query(
+        ctx.client, collect_findings(check_node_token(ctx, tokens, server))
     )
-    assert source.name != SECOND
+    assert "remove `agent-token`" in changed
+    assert "its next start would exit" in started
     unit = restart(lab, SECOND)
     assert unit.active == "activating"
     assert unit.restarts

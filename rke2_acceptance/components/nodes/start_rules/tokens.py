@@ -13,7 +13,7 @@ from rke2_acceptance.common.findings.repairs import Edit, Effect
 from rke2_acceptance.components.nodes.setting_keys import get_value
 from rke2_acceptance.components.nodes.setting_values import TokenDigest, quote_value
 from rke2_acceptance.components.nodes.startup import Startup
-from rke2_acceptance.components.nodes.tokens import PASSWD_PATH, Tokens
+from rke2_acceptance.components.nodes.tokens import PASSWD_PATH, PasswdState, Tokens
 
 if TYPE_CHECKING:
     from collections.abc import Generator, Mapping, Sequence
@@ -36,13 +36,17 @@ def read_cluster_tokens(ctx: Context, nodes: Sequence[Node]) -> Query[ClusterTok
     """Return what the tokens of these nodes have to be compared with."""
     tokens = ctx.query(Tokens)
     servers = ctx.cluster.control_planes
-    current: ClusterTokens
-    current, _ = yield (
-        {key: or_unknown(tokens.current.subquery(servers, key)) for key in _KEYS},
+    token, _, states, _ = yield (
+        or_unknown(tokens.current.subquery(servers, "token")),
+        or_unknown(tokens.current.subquery(servers, "agent-token")),
+        {server: or_unknown(tokens.passwd_state.subquery(server)) for server in servers},
         # These are read again below, but then they need no round trips of their own.
         [or_unknown(tokens.configured.subquery(node, key)) for node in nodes for key in _KEYS],
     )
-    return current
+    # A server that has started with a new `agent-token` has stored one that the datastore lacks.
+    intact = [server for server in servers if states[server] is PasswdState.INTACT]
+    agent_token = yield or_unknown(tokens.current.subquery(intact or servers, "agent-token"))
+    return {"token": token, "agent-token": agent_token}
 
 
 def check_node_token(
@@ -134,29 +138,29 @@ def _check_agent_token(
     tokens = ctx.query(Tokens)
     _, token = current["token"]
     source, expected = current["agent-token"]
-    configured, stored_token, stored = yield (
+    configured, state = yield (
         tokens.configured.subquery(node, "agent-token"),
-        tokens.stored.subquery(node, "token"),
-        tokens.stored.subquery(node, "agent-token"),
+        tokens.passwd_state.subquery(node),
     )
     if (configured or token).password != expected.password:
-        if expected.password == token.password:
-            hint = advise_removal(startup)
+        if (yield tokens.passwd_state.subquery(source)) is PasswdState.INTACT:
+            if expected.password == token.password:
+                hint = advise_removal(startup)
+            else:
+                hint = advise_copy(ctx, startup, "agent-token", source, "agent-token")
+            details = [f"RKE2 would start at most once, and then exit with {PASSWD_ERROR}"]
+            yield Finding("its `agent-token` is not the cluster's", details=details, hint=hint)
         else:
-            hint = advise_copy(ctx, startup, "agent-token", source, "agent-token")
-        details = [f"RKE2 would start at most once, and then exit with {PASSWD_ERROR}"]
-        yield Finding("its `agent-token` is not the cluster's", details=details, hint=hint)
-    # A rotation of the server token makes the datastore's copy the newer one.
-    is_current = stored_token and stored_token.password == token.password
-    has_changed = is_current and stored and stored.password != expected.password
-    if has_changed and (yield tokens.passwd_modified.subquery(node)):
-        move = f"sudo mv {PASSWD_PATH} {DATA_DIR}/server/passwd.before-restart"
+            observed = "a restart will change its `agent-token`, and no server shows the cluster's"
+            yield Finding(observed, level=Level.WARN)
+    if state is PasswdState.REWRITTEN:
+        move = f"sudo mv --backup=numbered {PASSWD_PATH} {DATA_DIR}/server/"
         advice = (
-            "once its `agent-token` is the cluster's, run this right before the restart, so that "
-            f"RKE2 writes the cluster's copy: {adapt_command(ctx.cluster, node.name, move)}"
+            "take back the change of `agent-token` or `token`, and run this before the restart, so "
+            f"that RKE2 writes the cluster's copy:\n{adapt_command(ctx.cluster, node.name, move)}"
         )
         yield Finding(
-            "it has started with another `agent-token` than the cluster's",
+            "it has started with other tokens than those in the datastore",
             details=[f"its next start would exit with {PASSWD_ERROR}"],
             hint=Fix(advice, Effect.HARMLESS),
         )

@@ -1,16 +1,20 @@
 """A server's `cred/passwd`, which every start compares with the datastore and then rewrites."""
 
 from contextlib import suppress
+from datetime import datetime, timedelta
 
 from rke2_acceptance.cluster.inventory.parts import Part
 from rke2_acceptance.lab.model.filesystem import FileError
 from rke2_acceptance.lab.model.host import Host
 from rke2_acceptance.lab.model.world import World
 
+_PASSWD = "cred/passwd"
+_EGRESS_CONFIG = "etc/egress-selector-config.yaml"
+
 
 def get_path(host: Host) -> str:
     """Return the file's path."""
-    return f"{host.data_dir}/server/cred/passwd"
+    return f"{host.data_dir}/server/{_PASSWD}"
 
 
 def get_stored_agent_password(world: World) -> str:
@@ -25,6 +29,24 @@ def render(world: World, agent_password: str = "") -> bytes:
     agent = agent_password or get_stored_agent_password(world)
     rows = f"{agent},node,node,rke2:agent\n{world.seed.join_secret},server,server,rke2:server\n"
     return rows.encode()
+
+
+def provision(world: World, host: Host) -> None:
+    """Write the file and the key beside it, as the cluster's first start has."""
+    _write(host, _PASSWD, render(world), _get_first_start(world))
+    _write(host, "cred/ipsec.psk", b"lab-only\n", _get_first_start(world))
+
+
+def _get_first_start(world: World) -> datetime:
+    """Return a time well before any start in the lab."""
+    return world.seed.created_at - timedelta(days=1)
+
+
+def _write(host: Host, name: str, content: bytes, modified: datetime) -> None:
+    """Write a private file below the `server` directory."""
+    path = f"{host.data_dir}/server/{name}"
+    host.files.add_file(path, content, 0o600)
+    host.files.update_entry(path, modified=modified.timestamp())
 
 
 def find_start_error(world: World, host: Host) -> str:
@@ -47,11 +69,13 @@ def write_from_settings(world: World, host: Host) -> None:
             token = host.files.read(str(path)).decode().strip()
     password = token.rpartition("::node:")[2] or world.seed.join_secret
     content = render(world, password)
+    now = world.now(host)
+    _write(host, _EGRESS_CONFIG, b"kind: EgressSelectorConfiguration\n", now)
     path = get_path(host)
     if host.files.exists(path) and host.files.read(path) == content:
         return
-    host.files.add_file(path, content, 0o600)
-    host.files.update_entry(path, modified=world.now(host).timestamp())
+    # A file that comes from the datastore keeps its time.
+    _write(host, _PASSWD, content, _get_first_start(world) if content == render(world) else now)
     stored = f"{host.data_dir}/server/agent-token"
     host.files.remove(stored)
     if token:

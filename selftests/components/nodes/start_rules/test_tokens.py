@@ -8,6 +8,7 @@ from rke2_acceptance.cluster.transport.adaptation import DATA_DIR
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.components.nodes.setting_values import TokenDigest
 from rke2_acceptance.components.nodes.start_rules import tokens
+from rke2_acceptance.components.nodes.tokens import PasswdState, parse_passwd_state
 from selftests.components.nodes.fake_queries import (
     NO_ANSWER,
     WITHOUT_ETCD,
@@ -35,20 +36,18 @@ def check(
     server_token=TOKEN,
     agent_token=AGENT_TOKEN,
     configured=None,
-    stored=None,
-    passwd_modified=1,
+    passwd=PasswdState.INTACT,
     files=None,
     **options,
 ):
     """Check a node with this `token`, whose other tokens are the cluster's by default."""
     in_settings = {"token": token, "agent-token": agent_token} | (configured or {})
-    on_disk = {"token": TOKEN, "agent-token": agent_token} | (stored or {})
     ctx = build_context(
         files=files,
         settings=parse_startup(text, node),
         configured=lambda _, key: in_settings[key],
-        stored=lambda _, key: on_disk[key],
-        passwd_modified=passwd_modified,
+        stored=TOKEN,
+        passwd_state=passwd,
     )
     current = {"token": (SERVER, server_token), "agent-token": (SERVER, agent_token)}
     return tokens.check_node_token(ctx, current, node, **options)
@@ -94,7 +93,9 @@ def test_only_a_server_that_need_not_log_in_can_use_its_stored_token(node, text,
 
 
 def test_a_joining_server_without_any_token_fails():
-    ctx = build_context(settings=parse_startup(JOINS), configured=None, stored=None)
+    ctx = build_context(
+        settings=parse_startup(JOINS), configured=None, stored=None, passwd_state=None
+    )
     current = dict.fromkeys(["token", "agent-token"], (SERVER, TOKEN))
     steps = tokens.check_node_token(ctx, current, SERVER)
     assert_findings(steps, "FAIL: it has no token")
@@ -149,13 +150,37 @@ def test_the_agent_token_must_not_change(current, configured, text, expected):
 
 
 @pytest.mark.parametrize(
-    ("stored_token", "passwd_modified", "expected"),
-    [(TOKEN, 1, "FAIL: sudo mv"), (TOKEN, None, ""), (OTHER, 1, "")],
-    ids=["changed", "moved aside", "rotated elsewhere"],
+    ("passwd", "configured", "expected"),
+    [
+        (PasswdState.REWRITTEN, AGENT_TOKEN, ["FAIL: sudo mv"]),
+        (PasswdState.REWRITTEN, None, ["WARN: no server shows", "FAIL: sudo mv"]),
+        (PasswdState.MISSING, None, ["WARN: no server shows"]),
+        (PasswdState.MISSING, AGENT_TOKEN, []),
+    ],
 )
-def test_a_server_that_started_with_another_agent_token(stored_token, passwd_modified, expected):
-    stored = {"token": stored_token, "agent-token": OTHER}
-    assert_findings(check(SERVER, TOKEN, stored=stored, passwd_modified=passwd_modified), expected)
+def test_servers_that_have_all_started_with_a_new_agent_token(passwd, configured, expected):
+    steps = check(SERVER, TOKEN, passwd=passwd, configured={"agent-token": configured})
+    assert_findings(steps, *expected)
+
+
+@pytest.mark.parametrize(
+    ("passwd", "key", "egress", "expected"),
+    [
+        (100, 100, 100, PasswdState.INTACT),
+        (100, 100, 900, PasswdState.INTACT),
+        (950, 100, 900, PasswdState.INTACT),
+        (500, 100, 900, PasswdState.INTACT),
+        (900, 100, 901, PasswdState.REWRITTEN),
+        (900, None, 900, PasswdState.INTACT),
+        (None, 100, 900, PasswdState.MISSING),
+    ],
+    ids=["first start", "restart", "rotated", "rotated earlier", "new token", "no key", "moved"],
+)
+def test_only_a_start_that_changed_the_file_has_rewritten_it(passwd, key, egress, expected):
+    times = {"cred/passwd": passwd, "cred/ipsec.psk": key}
+    times["etc/egress-selector-config.yaml"] = egress
+    text = "".join(f"{at} /data/server/{name}\n" for name, at in times.items() if at)
+    assert parse_passwd_state(text) is expected
 
 
 def test_an_agent_token_that_cannot_be_read_is_inconclusive():

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import secrets
+from functools import partial
 from typing import TYPE_CHECKING, Any, Final
 
 from machines import render, tarballs, topology
@@ -64,7 +65,21 @@ def install_control_planes(
             for server in map(Container, group):
                 wait_for_active_unit(server, SERVER_UNIT)
         wait_for_vip_holder(topology.CONTROL_PLANES[0])
+    # The runbook's gates come next, whereas the other lab waits for all its pods later.
+    for server in map(Container, () if real_pods else machines):
+        # A real kubelet lists a static pod that started before the API only at a later sync.
+        server.wait_until(
+            "etcd pod in the API",
+            partial(_is_etcd_pod_listed, server),
+            timeout=_UNIT_START_TIMEOUT_SECONDS,
+        )
     return pki
+
+
+def _is_etcd_pod_listed(server: Container) -> bool:
+    """Return whether the server's API lists its etcd pod."""
+    path = f"/api/v1/namespaces/kube-system/pods/etcd-{server.machine.name}"
+    return "kubernetes.io/config.mirror" in _query_local_api(server, path).stdout
 
 
 def wait_for_vip_holder(machine: Machine) -> None:

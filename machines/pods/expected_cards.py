@@ -61,7 +61,7 @@ EXPECTED_CARDS: Final = {
         "network", _AGENT, cause="no IP addresses available", evidence="no IP addresses available"
     ),
     "webhook-port-closed": ExpectedCard(
-        "health", (faults.WEBHOOK,), cause="8443: connect: connection refused", evidence=":8443"
+        "health", (faults.WEBHOOK,), cause=faults.CLOSED_PORT_ERROR, evidence=":8443"
     ),
     "containerd-frozen": ExpectedCard(
         "health", _AGENT, cause="containerd hangs", evidence=r"deadline exceeded|\d T.* containerd"

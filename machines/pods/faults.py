@@ -5,6 +5,7 @@ None of them changes the first server, on which the lab runs kubectl.
 
 from __future__ import annotations
 
+import re
 import shutil
 from contextlib import suppress
 from functools import partial
@@ -26,6 +27,8 @@ AGENT: Final = topology.WORKERS[1]
 PEER: Final = topology.WORKERS[2]
 CUT_OFF_SERVERS: Final = topology.CONTROL_PLANES[1:]
 WEBHOOK: Final = "pod-policy"
+CLOSED_PORT_ERROR: Final = "8443(: connect: connection refused|, code 502)"
+"""A real RKE2 connects to pods through a proxy, which does not say why it has failed."""
 
 _SERVER: Final = Container(SERVER)
 _AGENT: Final = Container(AGENT)
@@ -183,7 +186,7 @@ def _check_pods_rejected() -> list[str]:
     try:
         cluster.kubectl("run", "probe", f"--image={BUSYBOX_IMAGE}", "--dry-run=server")
     except LabError as error:
-        return [] if "connection refused" in str(error) else [str(error)]
+        return [] if re.search(CLOSED_PORT_ERROR, str(error)) else [str(error)]
     return ["the webhook does not reject pods"]
 
 

@@ -72,6 +72,9 @@ def verify_takeover(directory: Path, step: Step) -> None:
 
 def _prepare_cluster() -> str:
     """Set up the obstacles, and return the name of a snapshot that contains them."""
+    # A real RKE2 has stored this Secret, and has made it immutable.
+    secret = f"secret/{_REBUILT_AGENT.machine.name}.node-password.rke2"
+    cluster.kubectl("--namespace=kube-system", "delete", secret, "--ignore-not-found")
     workers.apply_manifest("restore-obstacles")
     wait = ("wait", "pods", "--all", "--for=condition=Ready", "--timeout=120s")
     cluster.kubectl(workload.NAMESPACE_OPTION, *wait, timeout=workload.RECOVERY_TIMEOUT_SECONDS)

@@ -55,6 +55,8 @@ _WITHHELD_KEY_PATTERN: Final = re.compile(
     rf'"(?:{"|".join(_WITHHELD_KEYS)}|terminated)"\s*:'
     rf'|"reason"\s*:\s*"(?:{"|".join(REASONS_WITH_OUTPUT)})"'.encode()
 )
+# etcd starts before the API, and the kubelet registers such a pod only at a later sync.
+_ETCD_POD_NOT_LISTED: Final = re.compile(r'\(NotFound\): pods "etcd-[^"]+" not found')
 _MESSAGE_KEYS: Final = ("message", "note")
 _WITHHELD_OR_MESSAGE_PATTERN: Final = re.compile(
     _WITHHELD_KEY_PATTERN.pattern + rf'|"(?:{"|".join(_MESSAGE_KEYS)})"\s*:\s*"(?!")'.encode()
@@ -364,13 +366,17 @@ def require_success(result: Result) -> CommandResult:
     output = require_executed(result)
     if output.rc != 0:
         detail = f"exited with {format_exit_status(output)}"
+        hint: Diagnose | Fix = Diagnose("the report has the whole command and its output")
+        if _ETCD_POD_NOT_LISTED.search(output.stderr_text):
+            hint = Fix(
+                "if RKE2 has just started there, wait two minutes for the API to list its pods",
+                Effect.HARMLESS,
+            )
         raise _inconclusive_error(
             output,
             f"{_get_program_name(output)} failed",
             detail,
-            SEE_CONSOLE
-            if output.request.is_private
-            else Diagnose("the report has the whole command and its output"),
+            SEE_CONSOLE if output.request.is_private else hint,
             code=FindingCode.PROGRAM_ERROR if output.stderr_text.strip() else "",
         )
     return output

@@ -103,7 +103,7 @@ def _describe_webhook(cluster: Cluster, name: str, reason: Finding) -> Finding:
     if not is_external and not _FAULT_OF_WEBHOOK.search(reason):
         suspected = (
             "the pod network is broken between a server and the webhook's pod, since the API "
-            "server calls webhooks through it; otherwise, that pod hangs"
+            "server calls webhooks through it; otherwise, that pod hangs or its port is closed"
         )
         backend = get_default_backend(cluster.network.cni)
         port = f" (UDP {backend.port} by default)" if backend else ""

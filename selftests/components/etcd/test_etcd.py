@@ -238,3 +238,11 @@ def test_an_alarm_is_unhealthy():
     outcome = run_gate(world, "C.1")
     assert outcome.verdict == "FAIL"
     assert "NOSPACE" in outcome.text
+
+
+def test_an_etcd_pod_that_a_new_server_has_not_listed_yet_says_to_wait():
+    world = healthy()
+    world.say("rke-cp02", member_list("rke-cp02"), Reply(stderr=NOT_EXECUTED[2], rc=1))
+    outcome = run_gate(world, "B.5")
+    assert outcome.verdict == "UNKNOWN"
+    assert "if RKE2 has just started there, wait" in outcome.text

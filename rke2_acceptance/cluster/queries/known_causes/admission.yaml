@@ -49,7 +49,7 @@ webhook-without-backend:
 pod-unreachable-from-api:
   match: ['(failed calling webhook|failing or missing response from).*(timeout exceeded|i/o timeout|timed out|deadline exceeded|no route|code 502)']
   meaning: the API server gets no answer from the pod behind a webhook or an aggregated API
-  repair: If that pod is Ready, check NetworkPolicies, NO_PROXY, the hosts' firewalls and the pod network from the servers to its node, which `rke2-acceptance network` tests.
+  repair: If that pod is Ready, check that it listens on the Service's target port, because RKE2 also reports a closed port as code 502. Then check NetworkPolicies, NO_PROXY, the hosts' firewalls and the pod network from the servers to its node, which `rke2-acceptance network` tests.
   by_premise:
     tunnel: check the tunnel's UDP port between the nodes (by default 8472, 4789 with Calico, or 6081 with Geneve), and checksum offloading on its interface.
     native-routing: check that each node has a route to the other nodes' pod ranges, and that the network between them passes the pods' addresses.

@@ -213,7 +213,8 @@ done
             if was_running and not is_running:
                 break
             was_running = is_running
-            time.sleep(_POLL_INTERVAL_SECONDS)
+            # Each poll starts processes, which a long wait should not take from the machines.
+            time.sleep(_POLL_INTERVAL_SECONDS + min((time.monotonic() - started) / 20, 1.0))
         raise LabError(
             f"{self.machine.name}: no {description} after {time.monotonic() - started:.0f} s; "
             f"end of its log:\n{self.read_log_tail(journal_unit)}"

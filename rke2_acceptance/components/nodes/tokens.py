@@ -116,7 +116,7 @@ class Tokens(Observer):
     def passwd_state(self, server: Node) -> Query[PasswdState]:
         """Return whether the server's last start has changed its file with both tokens."""
         paths = " ".join(f"{DATA_DIR}/server/{name}" for name in _FILES_OF_A_START)
-        script = f'stat -L -c "%Y %n" {paths} 2>/dev/null || true'
+        script = f'stat -L -c "%Y %n" {paths} 2>/dev/null; echo end'
         result = yield build_root_request(self.cluster, server, script)
         return parse_stdout(require_success(result), parse_passwd_state)
 
@@ -128,9 +128,10 @@ def parse_passwd_state(text: str) -> PasswdState:
     first start, and the egress configuration every time. A copy from the datastore keeps its old
     time, and a rotation of the token comes after the start.
     """
-    rows = [re.fullmatch(r"([0-9]{1,12}) /.*/server/(\S+)", line) for line in text.splitlines()]
-    if not all(rows):
-        raise ParseError("a line is not a time and a path")
+    lines = text.splitlines()
+    rows = [re.fullmatch(r"([0-9]{1,12}) /.*/server/(\S+)", line) for line in lines[:-1]]
+    if lines[-1:] != ["end"] or not all(rows):
+        raise ParseError("it is not a whole list of times and paths")
     times = {row[2]: int(row[1]) for row in rows if row}
     passwd, key, egress = (times.get(name, 0) for name in _FILES_OF_A_START)
     if not passwd:

@@ -19,6 +19,8 @@ from rke2_acceptance.common.workstation.paths import may_exist
 from rke2_acceptance.records.applylog.errors import LedgerError
 from rke2_acceptance.records.applylog.private_directory import PrivateDirectory
 
+DOWNLOAD_DIRECTORY: Final = "rke2-restore-files"
+"""The directory in the working directory that gets the copies, unless `--save-to` names one."""
 _ATTEMPT_FILE: Final = "attempt.json"
 _SIGHTINGS_FILE: Final = "sightings.json"
 _SHARED_FIELDS: Final = (
@@ -233,3 +235,9 @@ class Workspace:
         except (OSError, LedgerError, msgspec.DecodeError) as error:
             hint = Fix("delete it and run `restore before` again, which adopts the nodes' attempt")
             raise InconclusiveError(Finding(f"{path} cannot be read: {error}", hint=hint)) from None
+
+
+def prepare_directory(path: Path) -> None:
+    """Create the suite's directory for copies, which only its owner reads and Git ignores."""
+    if path.name == DOWNLOAD_DIRECTORY:
+        Workspace(path).write(".gitignore", "*\n")

@@ -9,24 +9,14 @@ from contextlib import suppress
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
-from rke2_acceptance.operations.restore.attempt import Workspace
-
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
     from rke2_acceptance.operations.restore.context import RestoreContext
 
-DOWNLOAD_DIRECTORY: Final = "rke2-restore-files"
-"""The directory in the working directory that gets the copies, unless `--save-to` names one."""
 _PATTERNS: Final = ("kept-data-*", "server-token*", "before-restore-*")
 # `--keep-data` and the printed commands put their process ID into the name of a partial copy.
 _WRITER: Final = re.compile(r"\.([0-9]{1,7})\.part\Z")
-
-
-def prepare_directory(path: Path) -> None:
-    """Create the suite's directory for copies, which only its owner reads and Git ignores."""
-    if path.name == DOWNLOAD_DIRECTORY:
-        Workspace(path).write(".gitignore", "*\n")
 
 
 def show_private_files(ctx: RestoreContext) -> None:

@@ -26,8 +26,8 @@ from rke2_acceptance.components.backup.verify import verify_snapshot
 from rke2_acceptance.components.etcd.snapshot_files import SnapshotFiles
 from rke2_acceptance.components.restore_drill.workloads_before_restore import is_cni_name
 from rke2_acceptance.operations.restore import keep_data
+from rke2_acceptance.operations.restore.attempt import prepare_directory
 from rke2_acceptance.operations.restore.lost_pods import describe_lost_pods
-from rke2_acceptance.operations.restore.private_files import prepare_directory
 from rke2_acceptance.operations.restore.rolls import find_latest_upgrade
 from rke2_acceptance.operations.restore.sources import SnapshotFinder, SnapshotSource
 from rke2_acceptance.operations.restore.survivors import list_servers_with_quorum, list_survivors

@@ -12,8 +12,8 @@ from msgspec import structs
 
 from rke2_acceptance.cluster.inventory.edits import format_node_renaming, format_server_addition
 from rke2_acceptance.operations.restore import members, overwrite
+from rke2_acceptance.operations.restore.attempt import prepare_directory
 from rke2_acceptance.operations.restore.conditions import check_off_servers_are_minority
-from rke2_acceptance.operations.restore.private_files import prepare_directory
 from rke2_acceptance.operations.restore.snapshot import create_finder
 from rke2_acceptance.operations.restore.sources import list_numbered_paths
 

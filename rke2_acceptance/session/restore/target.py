@@ -12,9 +12,8 @@ from typing import TYPE_CHECKING
 
 from rke2_acceptance.cluster.transport.ssh.export import format_ssh_config
 from rke2_acceptance.operations.discovery.draft import Draft, build_draft
-from rke2_acceptance.operations.restore.attempt import Workspace
+from rke2_acceptance.operations.restore.attempt import DOWNLOAD_DIRECTORY, Workspace
 from rke2_acceptance.operations.restore.commands import CommandFormatter
-from rke2_acceptance.operations.restore.private_files import DOWNLOAD_DIRECTORY
 from rke2_acceptance.operations.restore.sources import list_numbered_paths
 from rke2_acceptance.records.standing.commands import parse_target_options
 from rke2_acceptance.session.state import CLIENT, CLUSTER

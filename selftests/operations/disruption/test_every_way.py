@@ -79,7 +79,11 @@ OBSTACLES = {
     ),
     Question.CONFIGURATION: (partial(configure, "node-name: other"), "register as another node"),
     Question.PREREQUISITES: (partial(configure, "resolv-conf: /etc/missing"), "/etc/missing"),
-    Question.REJOIN: (partial(configure, "token: only-for-{}"), "token is not the cluster's"),
+    # With only a wrong password, an agent would still log in with its certificate.
+    Question.REJOIN: (
+        partial(configure, f"token: K10{'0' * 64}::server:only-for-{{}}"),
+        "token is not the cluster's",
+    ),
     Question.SAME_VERSION: (install_next_release, "v1.37.0"),
     Question.VOLUMES: (partial(inject, "longhorn-degraded"), "is degraded"),
     Question.PORTS: block(6443, FIRST),

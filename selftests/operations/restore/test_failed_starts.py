@@ -18,8 +18,8 @@ from rke2_acceptance.lab.model.injected_faults import RejoinOutcome
 from rke2_acceptance.operations.diagnosis.examination.failed_start import find_failed_start
 from rke2_acceptance.operations.restore.actions import Stop, Wait
 from rke2_acceptance.operations.restore.after import _has_only_failed_starts
+from rke2_acceptance.operations.restore.attempt import DOWNLOAD_DIRECTORY, prepare_directory
 from rke2_acceptance.operations.restore.decision import choose_next
-from rke2_acceptance.operations.restore.private_files import DOWNLOAD_DIRECTORY, prepare_directory
 from rke2_acceptance.session.examining import Examiner
 from selftests.operations.restore.harness import (
     AGENT,

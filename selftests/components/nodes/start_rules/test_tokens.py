@@ -4,6 +4,7 @@ from dataclasses import replace
 
 import pytest
 
+from rke2_acceptance.cluster.queries.results import ParseError
 from rke2_acceptance.cluster.transport.adaptation import DATA_DIR
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.components.nodes.setting_values import TokenDigest
@@ -180,7 +181,9 @@ def test_only_a_start_that_changed_the_file_has_rewritten_it(passwd, key, egress
     times = {"cred/passwd": passwd, "cred/ipsec.psk": key}
     times["etc/egress-selector-config.yaml"] = egress
     text = "".join(f"{at} /data/server/{name}\n" for name, at in times.items() if at)
-    assert parse_passwd_state(text) is expected
+    assert parse_passwd_state(f"{text}end\n") is expected
+    with pytest.raises(ParseError):
+        parse_passwd_state(text)
 
 
 def test_an_agent_token_that_cannot_be_read_is_inconclusive():

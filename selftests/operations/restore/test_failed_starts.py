@@ -16,10 +16,16 @@ from rke2_acceptance.components.nodes.start_rules.tokens import (
 from rke2_acceptance.lab.components.nodes import passwd
 from rke2_acceptance.lab.model.injected_faults import RejoinOutcome
 from rke2_acceptance.operations.diagnosis.examination.failed_start import find_failed_start
+from rke2_acceptance.operations.disruption.settings import _may_be_set_by_restore
 from rke2_acceptance.operations.restore.actions import Stop, Wait
 from rke2_acceptance.operations.restore.after import _has_only_failed_starts
-from rke2_acceptance.operations.restore.attempt import DOWNLOAD_DIRECTORY, prepare_directory
+from rke2_acceptance.operations.restore.attempt import (
+    DOWNLOAD_DIRECTORY,
+    Attempt,
+    prepare_directory,
+)
 from rke2_acceptance.operations.restore.decision import choose_next
+from rke2_acceptance.operations.restore.scripts import get_join_url
 from rke2_acceptance.session.examining import Examiner
 from selftests.operations.restore.harness import (
     AGENT,
@@ -171,6 +177,13 @@ def test_the_directory_for_copies_is_private_and_ignores_itself(tmp_path):
     prepare_directory(directory)
     assert (directory / ".gitignore").read_text() == "*\n"
     assert directory.stat().st_mode & 0o777 == 0o700
+
+
+def test_the_server_that_a_restore_has_set_is_no_pending_change(lab):
+    for node in lab.cluster.nodes:
+        url = get_join_url(lab.cluster, Attempt(server=FIRST), node)
+        assert _may_be_set_by_restore(lab, url)
+    assert not _may_be_set_by_restore(lab, "https://old-endpoint.example.com:9345")
 
 
 def test_a_start_without_an_exit_has_not_failed():

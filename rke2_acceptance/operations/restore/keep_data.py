@@ -28,8 +28,9 @@ from rke2_acceptance.components.backup.member_database import write_snapshot
 from rke2_acceptance.components.backup.verify import Aspect
 from rke2_acceptance.components.etcd.snapshot_files import SnapshotFiles
 from rke2_acceptance.operations.restore import conditions, survivors
-from rke2_acceptance.operations.restore.attempt import prepare_directory, remove_stale_parts
+from rke2_acceptance.operations.restore.attempt import prepare_directory
 from rke2_acceptance.operations.restore.positions import describe_read_error, read_positions
+from rke2_acceptance.operations.restore.private_files import remove_stale_parts
 from rke2_acceptance.operations.restore.sources import compute_sha256, list_numbered_paths
 
 if TYPE_CHECKING:

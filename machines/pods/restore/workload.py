@@ -36,6 +36,8 @@ _NODE_PORT_URL: Final = f"http://{topology.WORKERS[-1].address}:30080/group"
 _PROBE_INTERVAL_SECONDS: Final = 0.5
 # The restored cluster must not reach the old revision during a stage, or stale watches would heal.
 _LOST_REVISIONS: Final = 5000
+_PUT_REQUEST: Final = "\0\0\0\0\x06\x0a\x04/lab"
+"""The gRPC message that writes the key `/lab`. RKE2's etcd has no JSON gateway on its port."""
 
 
 def take_snapshot(server: Machine) -> str:
@@ -74,8 +76,9 @@ def write_revisions(count: int) -> None:
     server.check_output(
         *("curl", "--silent", "--show-error", "--parallel", "--cacert", f"{tls}/server-ca.crt"),
         *("--cert", f"{tls}/client.crt", "--key", f"{tls}/client.key"),
-        *("--data", '{"key": "L2xhYg=="}'),  # The key is `/lab`.
-        f"https://127.0.0.1:2379/v3/kv/put?[1-{count}]",
+        *("--header", "Content-Type: application/grpc", "--data-binary", "@-"),
+        *("--output", "/dev/null", f"https://127.0.0.1:2379/etcdserverpb.KV/Put#[1-{count}]"),
+        stdin=_PUT_REQUEST,
         timeout=RECOVERY_TIMEOUT_SECONDS,
     )
     if (written := read_revision(server) - first_revision) < count:

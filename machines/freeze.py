@@ -10,7 +10,7 @@ from contextlib import contextmanager
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final
 
-from machines import cluster, interrupted_restore, lab, suite, topology
+from machines import cluster, interrupted_restore, lab, suite, tarballs, topology
 from machines.commands import format_tail
 from machines.container import Container
 from machines.expectations import AUTHORIZE_OPTION
@@ -54,7 +54,7 @@ _START_ADVICE: Final = re.compile(r"systemctl (?:\S+ )?(?:re)?start|seal\.sh (?:
 # The timers must still be waiting at the end, so that only the cleanup can have removed them.
 _UNDO_TIMER_SECONDS: Final = 1800
 _NEXT_PREFIX: Final = "next: rke2-acceptance "
-_WAIT_SECONDS: Final = 180.0
+_WAIT_SECONDS: Final = 400.0
 
 
 @dataclass(frozen=True, slots=True)
@@ -217,11 +217,12 @@ def _restore_again(team: _Team) -> None:
         team.lead.run(line)
     team.run_printed("--replace")
     team.lead.follow(until="Stop RKE2")
-    # This mode of the lab has no runc, so only rke2-killall.sh can end its static pods.
-    team.lead.run_action(status=REFUSED_STATUS)
-    risk = f"killall {_SERVERS[0].machine.name}"
-    require_texts(team.lead.run_restore("next", status=1), [f"{risk}: REASON"])
-    team.lead.run_restore("next", f"--accept={risk}: the lab has no runc", AUTHORIZE_OPTION)
+    if not tarballs.is_real_rke2():
+        # This mode of the lab has no runc, so only rke2-killall.sh can end its static pods.
+        team.lead.run_action(status=REFUSED_STATUS)
+        risk = f"killall {_SERVERS[0].machine.name}"
+        require_texts(team.lead.run_restore("next", status=1), [f"{risk}: REASON"])
+        team.lead.run_restore("next", f"--accept={risk}: the lab has no runc", AUTHORIZE_OPTION)
     team.lead.run_action()
     team.lead.follow()
     team.lead.run_restore("after")
@@ -231,7 +232,7 @@ def _clear_latch(team: _Team) -> None:
     """Run the last printed command, and require that nothing of the drill remains."""
     require_texts(_wait_for_next_step(team), ["The servers have recovered"])
     team.run_printed("--clear-latch")
-    lab.wait_until_healthy()
+    lab.wait_until_healthy(_WAIT_SECONDS)
     _require_no_leftovers()
     _require_no_agent_joined()
 

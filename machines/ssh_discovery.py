@@ -8,8 +8,9 @@ from contextlib import contextmanager
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, Final
 
-from machines import cluster, dirs, health, health_faults, lab, suite, topology
+from machines import cluster, dirs, health, health_faults, lab, suite, tarballs, topology
 from machines.commands import format_tail
+from machines.console import print_line
 from machines.container import Container
 from machines.health_comparison import list_differences
 from machines.operator_login import SERVER_ALIAS, create_operator_login
@@ -90,6 +91,9 @@ def verify_discovery(directory: Path, step: Step) -> None:
             _compare_health_runs(shell, "faulty", expects_fault=True)
         with step("ssh: the read-only gates of phase C pass with init's inventory"):
             _verify_phase_c(shell)
+        if tarballs.is_real_rke2():
+            print_line("left out  a node with a wrong address, which a real kubelet would correct")
+            return
         with step("ssh: a node with another machine's address is UNKNOWN, and gets no sudo"):
             _verify_wrong_address(_Shell(login, dirs.make_private_dir(directory / "wrong-address")))
 

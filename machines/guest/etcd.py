@@ -208,6 +208,8 @@ def _write_member_config(
         "name": member.name,
         "data-dir": str(ETCD),
         "listen-client-urls": client_urls,
+        # As in RKE2, this leaves only gRPC on the port of the clients.
+        "listen-client-http-urls": f"https://{loopback}:2382",
         "advertise-client-urls": f"https://{member.address}:2379",
         "listen-peer-urls": peer_urls,
         "initial-advertise-peer-urls": member.peer_url,

@@ -7,11 +7,10 @@ import secrets
 from functools import partial
 from typing import TYPE_CHECKING, Any, Final
 
-from machines import render, tarballs, topology
+from machines import node_settings, render, tarballs, topology
 from machines.console import progress_step
 from machines.container import Container
 from machines.pki import ClusterPki
-from machines.pods import real_rke2
 
 if TYPE_CHECKING:
     import subprocess
@@ -251,7 +250,7 @@ def write_config(node: Container, config: str) -> None:
     node.write_file(CONFIG_PATH, config, mode=0o600)
     (node.root / "etc/rancher/rke2").chmod(0o750)
     if tarballs.is_real_rke2():
-        real_rke2.write_node_settings(node)
+        node_settings.write_node_settings(node)
 
 
 def start_server(server: Container) -> None:

@@ -1,4 +1,4 @@
-"""What a real RKE2 needs in the lab: its files, its images and the settings of its nodes.
+"""What a real RKE2 needs in the lab: its files and its images.
 
 The lab's registry mirrors the images that a release asks for, so no setting pins an image, and a
 new `rke2` brings its own Kubernetes as it does in production. None of the images is Rancher's.
@@ -7,7 +7,6 @@ new `rke2` brings its own Kubernetes as it does in production. None of the image
 from __future__ import annotations
 
 import base64
-import json
 import shutil
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
@@ -15,17 +14,13 @@ from typing import TYPE_CHECKING, Any, Final
 import yaml
 
 from machines import gobuild, layer, tarballs, topology
-from machines.guest.paths import AGENT, CONFIG, LIBRARY
-from machines.guest.real import registry, settings
 from machines.pods.images import ImageLayer
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
-    from machines.container import Container
     from machines.pods.images import ImageStore
 
-_KUBELET_CONFIG: Final = LIBRARY / "kubelet.conf"
 _PREPARE_UNIT: Final = f"""[Unit]
 Description=Prepare a container for a kubelet
 ConditionPathIsMountPoint=/var/lib/kubelet
@@ -52,30 +47,11 @@ def install_release(root: Path) -> None:
         target = root / directory / "rke2-killall.sh"
         shutil.copy(tarballs.list_tarballs()[0].directory / tarballs.KILLALL, target)
 
-    (root / _KUBELET_CONFIG.relative_to("/")).write_text(json.dumps(settings.KUBELET_SETTINGS))
     units = root / "etc/systemd/system"
     (units / "machine-kubelet.service").write_text(_PREPARE_UNIT)
     (units / "multi-user.target.wants/machine-kubelet.service").symlink_to(
         "../machine-kubelet.service"
     )
-
-
-def write_node_settings(node: Container) -> None:
-    """Write RKE2's settings that adapt it to the lab, beside the node's config.yaml."""
-    values: dict[str, Any] = {
-        # Otherwise containerd would fall back to a public registry, and pods to a public resolver.
-        "disable-default-registry-endpoint": True,
-        "resolv-conf": "/etc/resolv.conf",
-        "kubelet-arg+": [f"config={_KUBELET_CONFIG}", settings.HOUSEKEEPING_ARGUMENT],
-    }
-    if node.machine.kind is topology.MachineRole.CONTROL_PLANE:
-        # The cloud controller is a program of Rancher's, which the lab does not have.
-        values["disable-cloud-controller"] = True
-    node.write_file(f"{CONFIG}.d/50-machines-lab.yaml", yaml.safe_dump(values), mode=0o600)
-    endpoint = f"http://{topology.BASTION.address}:{registry.PORT}"
-    mirrors = {name: {"endpoint": [endpoint]} for name in settings.MIRRORED_REGISTRIES}
-    node.write_file(str(CONFIG.with_name("registries.yaml")), yaml.safe_dump({"mirrors": mirrors}))
-    node.write_file(f"{AGENT}/etc/containerd/config.toml.tmpl", settings.CONTAINERD_CONFIG)
 
 
 def write_images(

@@ -9,7 +9,7 @@ import pytest
 import yaml
 
 from machines import __main__ as cli
-from machines import lab, releases, tarballs, topology, units
+from machines import lab, node_settings, releases, tarballs, topology, units
 from machines.errors import LabError
 from machines.guest.real import registry
 from machines.pods import real_rke2
@@ -127,7 +127,7 @@ def test_a_node_s_settings_aim_at_nothing_outside_the_lab(machine):
     node = SimpleNamespace(
         machine=machine, write_file=lambda path, text, **_: files.update({path: text})
     )
-    real_rke2.write_node_settings(node)
+    node_settings.write_node_settings(node)
     settings = yaml.safe_load(files["/etc/rancher/rke2/config.yaml.d/50-machines-lab.yaml"])
     assert settings["disable-default-registry-endpoint"] is True
     assert settings["resolv-conf"] == "/etc/resolv.conf"

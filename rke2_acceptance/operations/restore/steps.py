@@ -247,7 +247,11 @@ def _wait_for_decision(
 
     def decide_again() -> Decision:
         ctx.run.client.drop_repeated_evidence()
-        return choose(takeover.observe_with_decisions(ctx))
+        was_unread = set(ctx.observation.unreachable)
+        if takeover.observe_with_decisions(ctx).unreachable.keys() - was_unread:
+            # A server on which RKE2 starts can be too busy for one reply, which ends no wait.
+            takeover.observe_with_decisions(ctx)
+        return choose(ctx.observation)
 
     def list_exits() -> set[tuple[str, str]]:
         states = ctx.observation.nodes.values()

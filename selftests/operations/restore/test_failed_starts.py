@@ -2,12 +2,14 @@
 
 import re
 from dataclasses import replace
+from datetime import UTC, datetime
 from types import SimpleNamespace
 
 import pytest
 
 from rke2_acceptance.cluster.queries.context import collect_findings
 from rke2_acceptance.cluster.queries.query import run_query
+from rke2_acceptance.cluster.queries.requests import NoResponse
 from rke2_acceptance.components.nodes.journal import Journal, LogEntry
 from rke2_acceptance.components.nodes.start_rules.tokens import (
     check_node_token,
@@ -213,3 +215,34 @@ def test_the_lab_rejects_only_an_agent_without_its_node_password(lab):
     assert restart(lab, SECOND).active == "active"
     unit = restart(lab, AGENT, "rke2-agent")
     assert (unit.active, unit.restarts) == ("activating", 0)
+
+
+@pytest.mark.parametrize(("lost_replies", "goes_on"), [(1, True), (2, False)])
+def test_one_lost_reply_of_a_starting_server_does_not_end_the_wait(
+    lab, monkeypatch, lost_replies, goes_on
+):
+    lab.world.faults.rejoin_outcomes[FIRST] = RejoinOutcome.NEVER_READY
+    lab.set_limits(peer_rejoin=600.0)
+    lab.begin()
+    lab.obey(lab.advance("start"))
+    send = LabClient.send_uncached
+    remaining = [lost_replies]
+    decisions = []
+
+    def lose_replies(client, request):
+        if (
+            remaining[0]
+            and "observe.sh" in getattr(request, "command", "")
+            and request.host == FIRST
+        ):
+            remaining[0] -= 1
+            return NoResponse(request, "a command timed out", datetime.now(UTC), 0)
+        return send(client, request)
+
+    def poll_once(decide, _until, **_limits):
+        monkeypatch.setattr(LabClient, "send_uncached", lose_replies)
+        decisions.append(decide())
+
+    monkeypatch.setattr(lab, "_wait", poll_once)
+    lab.step("next", may_wait=True)
+    assert isinstance(decisions[0], Wait) is goes_on

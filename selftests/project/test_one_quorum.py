@@ -19,6 +19,7 @@ OTHER_OPERANDS = {
     *("size", "size.lines", "_COLUMNS", "get_terminal_width()", "MAX_EVIDENCE_LENGTH"),
     *("_MAX_COMMAND_LENGTH", "-_MAX_COMMAND_LENGTH", "len(stdout_parts)", "len(stderr_parts)"),
     *("counts[location]", "node_count", "smallest", "len(paths)", "-share", "free_lines + 1"),
+    "lines[end].at - lines[begin].at",
 }
 
 

@@ -437,7 +437,7 @@ def test_the_time_for_which_a_worker_is_ready_restarts_after_an_interruption(
     hosts = Workers(with_limits(runbook_cluster(), ready_holds=600.0))
     drill = hosts.build_drill(build_reboot)
 
-    def sample_later(check, _description, *, within):
+    def sample_later(check, _description, *, within, **_):
         clock.monotonic = lambda: 400.0
         hosts.kubernetes.ready(REBOOTED)
         hosts.forget()

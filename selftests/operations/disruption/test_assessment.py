@@ -71,7 +71,7 @@ def test_a_node_password_is_verified_without_a_kubeconfig_and_stays_secret(lab, 
 
     change_results(monkeypatch, "", record)
     lab.on(SECOND, "echo other >/etc/rancher/node/password")
-    assert "is not the one that it has registered" in ways.try_outage(lab).refusals[0]
+    assert "is not the one that it has registered" in " ".join(ways.try_outage(lab).warnings)
     assert not any(isinstance(request, KubeGet) for request in requests)
     assert [request.secret for request in requests if "/secrets/" in request.command] == [True]
 

@@ -44,7 +44,8 @@ from selftests.operations.rolls.test_skips import CLUSTER, SERVERS, skip
 from selftests.procedures.rolls.test_rule_refusals import A1, OLD, S1, S2, reserved
 
 SERVER = CLUSTER.node(S1)
-NO_SECRET = build_not_found(f"{S1}.node-password.rke2")
+AGENT = CLUSTER.node(A1)
+NO_SECRET = build_not_found(f"{A1}.node-password.rke2")
 
 
 def build_secret(stored):
@@ -57,11 +58,11 @@ def hash_password(password):
     return f"$1:ab:1:8:1:{base64.b64encode(key).decode().rstrip('=')}"
 
 
-def check_password(content, secret, *, resume=False):
+def check_password(content, secret, *, resume=False, node=AGENT):
     path = node_password.PASSWORD_PATH
     file = PrivateFile(path, content or b"", exists=content is not None)
     check = collect_findings(
-        node_password.check_node_password(build_context(), SERVER, is_resumed=resume)
+        node_password.check_node_password(build_context(), node, is_resumed=resume)
     )
     return run_check(check, ({path: file}, secret))
 
@@ -78,6 +79,12 @@ def check_password(content, secret, *, resume=False):
 )
 def test_the_servers_must_accept_the_node_s_password(content, secret, expected):
     assert_failure(check_password(content, secret), expected)
+
+
+@pytest.mark.parametrize("stored", [hash_password(b"right"), "$2:other"])
+def test_a_server_starts_with_any_password_so_it_only_warns(stored):
+    (warning,) = check_password(b"wrong", build_secret(stored), node=SERVER)
+    assert warning.level is Level.WARN
 
 
 def test_a_password_that_cannot_be_verified_allows_only_a_repair():

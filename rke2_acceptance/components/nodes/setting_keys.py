@@ -68,7 +68,7 @@ _AGENT_TABLE: Final = {
         "image-credential-provider-bin-dir kube-apiserver-extra-env "
         "kube-controller-manager-extra-env kube-proxy-extra-env kube-proxy-extra-mount "
         "kube-scheduler-extra-env lb-server-port log node-external-dns node-internal-dns "
-        "snapshotter v vmodule"
+        "snapshotter system-default-registry v vmodule"
     ),
 }
 _SERVER_TABLE: Final = {
@@ -101,7 +101,7 @@ _SERVER_TABLE: Final = {
         "etcd-s3-proxy etcd-s3-region etcd-s3-retention etcd-s3-secret-key "
         "etcd-s3-session-token etcd-s3-timeout etcd-snapshot-name "
         "etcd-snapshot-reconcile-interval etcd-snapshot-restrictions etcd-snapshot-retention "
-        "helm-job-image service-node-port-range servicelb-namespace system-default-registry "
+        "helm-job-image service-node-port-range servicelb-namespace "
         "write-kubeconfig-group write-kubeconfig-mode write-kubeconfig-name"
     ),
 }

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, Final
 
 from rke2_acceptance.cluster.inventory.cluster import Role
 from rke2_acceptance.cluster.queries.findings import Diagnose, Finding, Fix, Level
@@ -13,8 +13,10 @@ from rke2_acceptance.common.findings.repairs import Effect
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.components.nodes.restore_guard import RestoreGuards, describe_guard
 from rke2_acceptance.components.nodes.setting_keys import get_value, is_enabled
+from rke2_acceptance.components.nodes.setting_values import value_satisfies
 from rke2_acceptance.components.nodes.start_rules.named_files import check_named_files
 from rke2_acceptance.components.nodes.start_rules.sysctls import check_kernel_parameters
+from rke2_acceptance.components.nodes.start_rules.value_syntax import RUNTIME_PROGRAMS
 from rke2_acceptance.components.nodes.startup import Startup
 
 if TYPE_CHECKING:
@@ -23,6 +25,12 @@ if TYPE_CHECKING:
     from rke2_acceptance.cluster.inventory.cluster import Node
     from rke2_acceptance.cluster.queries.context import Context
     from rke2_acceptance.components.nodes.startup import StartupSettings
+
+_RUNTIME_DIRECTORIES: Final = (
+    *("/usr/local/nvidia/toolkit", "/opt/kwasm/bin"),
+    *("/usr/local/sbin", "/usr/local/bin", "/usr/sbin", "/usr/bin"),
+)
+"""Where RKE2 looks for a container runtime, unless its unit has another PATH."""
 
 
 def check_node_prerequisites(
@@ -56,11 +64,30 @@ def check_settings_needs(
     """Yield a finding for each missing file, kernel parameter or user that the settings need."""
     settings = startup.values
     yield from check_named_files(ctx, node, startup, is_first_start=is_first_start)
+    yield from _check_default_runtime(ctx, node, startup)
     profile = get_value(settings, "profile")
     if profile == "cis" or is_enabled(settings, "protect-kernel-defaults"):
         yield from check_kernel_parameters(ctx, node, will_reboot=will_reboot)
     if profile in {"cis", "etcd"} and node.role is Role.CONTROL_PLANE:
         yield from _check_etcd_account(ctx, node, profile)
+
+
+def _check_default_runtime(
+    ctx: Context, node: Node, startup: StartupSettings
+) -> Generator[Any, Any]:
+    """Yield a warning if the program of `default-runtime` is in none of the usual directories."""
+    value = get_value(startup.values, "default-runtime")
+    for name, program in RUNTIME_PROGRAMS.items():
+        if not value_satisfies(value, name.__eq__):
+            continue
+        paths = {f"{directory}/{program}" for directory in _RUNTIME_DIRECTORIES}
+        if paths <= (yield ctx.query(Startup).missing_paths.subquery(node, sorted(paths))):
+            yield Finding(
+                f"{program}, which its `default-runtime` needs, was not found",
+                expected="so RKE2 would exit unless the unit's PATH leads to it",
+                hint=startup.advise("default-runtime", "install it, or remove `default-runtime`"),
+                level=Level.WARN,
+            )
 
 
 def _check_etcd_account(ctx: Context, node: Node, profile: str) -> Generator[Any, Any]:

@@ -16,6 +16,18 @@ if TYPE_CHECKING:
     from collections.abc import Callable
 
 _MAX_PORT: Final = 65535
+RUNTIME_PROGRAMS: Final = {
+    "crun": "crun",
+    "nvidia": "nvidia-container-runtime",
+    "nvidia-cdi": "nvidia-container-runtime.cdi",
+    "nvidia-experimental": "nvidia-container-runtime-experimental",
+    "spin": "containerd-shim-spin-v2",
+    **{
+        name: f"containerd-shim-{name}-v1"
+        for name in ("lunatic", "slight", "wasmedge", "wasmer", "wasmtime", "wws")
+    },
+}
+"""The values of `default-runtime`, each with the program without which RKE2 exits."""
 
 
 class Syntax(NamedTuple):
@@ -55,6 +67,11 @@ def _are_ranges(text: str) -> bool:
     return all(
         item.partition("/")[2].isdigit() and _is_address_or_range(item) for item in text.split(",")
     )
+
+
+def _is_port(text: str) -> bool:
+    """Return whether the text is a whole number, and not one that is too large for a port."""
+    return bool(_INTEGER.accepts(text)) and not (text.isdigit() and int(text) > _MAX_PORT)
 
 
 def _is_port_range(text: str) -> bool:
@@ -104,11 +121,15 @@ SYNTAX_BY_KEY: Final = {
     "control-plane-probe-configuration": _PROBES,
     "control-plane-resource-limits": _RESOURCES,
     "control-plane-resource-requests": _RESOURCES,
+    "default-runtime": Syntax(
+        "one of the runtimes that RKE2 looks for, such as nvidia or crun",
+        lambda name: not name or name in RUNTIME_PROGRAMS,
+    ),
     "etcd-s3-retention": _INTEGER,
     "etcd-s3-timeout": _DURATION,
     "etcd-snapshot-reconcile-interval": _DURATION,
     "etcd-snapshot-retention": _INTEGER,
-    "lb-server-port": _INTEGER,
+    "lb-server-port": Syntax("a whole number of at most 65535", _is_port),
     "node-external-ip": _ADDRESSES,
     "node-ip": _ADDRESSES,
     "service-cidr": _RANGES,

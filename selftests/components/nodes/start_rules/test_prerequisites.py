@@ -62,6 +62,18 @@ def test_the_unit_must_start_rke2(program, binary, expected):
     assert_findings(check(files={"/start.sh": ""}, unit=unit), expected)
 
 
+@pytest.mark.parametrize(
+    ("path", "expected"),
+    [
+        ("/usr/local/nvidia/toolkit/nvidia-container-runtime", ""),
+        ("/usr/bin/nvidia-container-runtime", ""),
+        ("/usr/bin/crun", "WARN: nvidia-container-runtime, which its `default-runtime` needs"),
+    ],
+)
+def test_the_default_runtime_must_be_installed(path, expected):
+    assert_findings(check("default-runtime: nvidia", {path: ""}, node=AGENT), expected)
+
+
 def test_the_guard_of_a_restore_stops_a_start_unless_it_is_allowed():
     assert_findings(check(guard=True), "FAIL: has the start guard of a restore")
     assert_findings(check(guard=True, allows_guard=True))

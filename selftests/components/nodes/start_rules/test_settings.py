@@ -65,6 +65,15 @@ def parse_values(text):
         ("etcd-snapshot-retention: [a, 5]", ""),
         ("service-node-port-range: 30000", ""),
         ("service-node-port-range: 30000-65536", "FAIL: is not a range of ports"),
+        ("etcd-snapshot-reconcile-interval: 0s", "FAIL: is not greater than 0s"),
+        ("etcd-snapshot-reconcile-interval: 0h5m", ""),
+        ("etcd-snapshot-reconcile-interval: 0s\netcd-disable-snapshots: true", ""),
+        ("etcd-s3-timeout: 0s", ""),
+        ("etcd-s3-timeout: 0s\netcd-s3: true", "FAIL: is not greater than 0s"),
+        ("lb-server-port: 65535", ""),
+        ("lb-server-port: 70000", "FAIL: is not a whole number of at most 65535"),
+        ("default-runtime: nvidia", ""),
+        ("default-runtime: kata", "FAIL: is not one of the runtimes"),
         ("bind-address: eth0", "FAIL: is not one IP address"),
         ("--etcd-expose-metrics: true", "FAIL: `--etcd-expose-metrics` begins with a dash"),
         ("-tls-san+: [a]", "FAIL: or its dashes if it should apply"),
@@ -77,6 +86,30 @@ def parse_values(text):
 )
 def test_a_value_is_refused_only_if_rke2_refuses_it(text, expected):
     assert_findings(check_values(parse_startup(text), {}), expected)
+
+
+@pytest.mark.parametrize(
+    ("text", "expected"),
+    [
+        # A real agent did not start with these.
+        ("system-default-registry: https://registry.example.com", "FAIL: without a scheme"),
+        ("control-plane-probe-configuration: etcd-startup-period-seconds=5s", "FAIL: NAME=NUMBER"),
+        ("lb-server-port:", "FAIL: is empty"),
+        ("node-taint: [dedicated=x]", "FAIL: is not a taint"),
+        ("bind-address: 0.0.0.0/0", "FAIL: is not one IP address"),
+        ('kubelet-arg: ["max-pods 200"]', "FAIL: is not a flag"),
+        # It started with these.
+        ("kube-proxy-extra-mount: /opt", ""),
+        ("kube-proxy-extra-env: FOO", ""),
+        ("control-plane-resource-limits: kube-proxy-memory=2GB", ""),
+        ("vmodule: foo", ""),
+        ("debug: no", ""),
+        ('node-external-dns: "a b"', ""),
+        ("cni: nonsense", ""),
+    ],
+)
+def test_an_agent_s_value_is_refused_only_if_a_real_agent_refuses_it(text, expected):
+    assert_findings(check_values(parse_startup(text, node=AGENT), {}), expected)
 
 
 def test_an_agent_skips_a_servers_key_behind_dashes():

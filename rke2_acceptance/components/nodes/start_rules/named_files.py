@@ -44,15 +44,9 @@ if TYPE_CHECKING:
     from rke2_acceptance.components.nodes.startup import StartupSettings
 
 _CODE: Final = "named-file"
-_FILE_KEYS: Final = (
-    "agent-token-file",
-    "cloud-provider-config",
-    "datastore-cafile",
-    "datastore-certfile",
-    "datastore-keyfile",
-    "kubelet-path",
-    "resolv-conf",
-)
+_FILE_KEYS: Final = ("agent-token-file", "cloud-provider-config", "kubelet-path", "resolv-conf")
+_DATASTORE_FILE_KEYS: Final = ("datastore-cafile", "datastore-certfile", "datastore-keyfile")
+"""RKE2 reads these only for an external datastore."""
 _API_SERVER_FILE_KEYS: Final = ("audit-policy-file", "pod-security-admission-config-file")
 _API_SERVER_COMPONENTS: Final = ("kube-apiserver", "kube-controller-manager", "kube-scheduler")
 _YAML_SETTING: Final = re.compile(
@@ -195,7 +189,10 @@ def _list_registry_certificates(file: PrivateFile) -> list[str]:
 
 def _list_named_files(node: Node, settings: ConfigValues) -> Iterator[tuple[str, str, str]]:
     """Yield each path in the settings, its key, and its component's flag or else the key again."""
-    for key in (*_FILE_KEYS, *(_API_SERVER_FILE_KEYS if node.runs_api_server else ())):
+    keys = [*_FILE_KEYS, *(_API_SERVER_FILE_KEYS if node.runs_api_server else ())]
+    if get_value(settings, "datastore-endpoint"):
+        keys += _DATASTORE_FILE_KEYS
+    for key in keys:
         yield get_value(settings, key), key, key
     for component in ("kubelet", *(_API_SERVER_COMPONENTS if node.runs_api_server else ())):
         for flag, path in get_component_flags(settings, f"{component}-arg").items():

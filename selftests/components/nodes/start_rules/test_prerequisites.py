@@ -74,6 +74,14 @@ def test_the_default_runtime_must_be_installed(path, expected):
     assert_findings(check("default-runtime: nvidia", {path: ""}, node=AGENT), expected)
 
 
+@pytest.mark.parametrize(
+    ("text", "expected"),
+    [("", ""), ("datastore-endpoint: https://192.0.2.9:2379", "FAIL: `datastore-cafile` names")],
+)
+def test_only_an_external_datastore_needs_its_certificate(text, expected):
+    assert_findings(check(f"datastore-cafile: /etc/missing.crt\n{text}"), expected)
+
+
 def test_the_guard_of_a_restore_stops_a_start_unless_it_is_allowed():
     assert_findings(check(guard=True), "FAIL: has the start guard of a restore")
     assert_findings(check(guard=True, allows_guard=True))

@@ -55,7 +55,7 @@ def list_served_objects(server: Container) -> dict[str, str]:
     return {
         item["metadata"]["uid"]: f"{item['kind']}/{item['metadata']['name']}"
         for item in json.loads(listing)["items"]
-        # A real RKE2 replaces the password of a server that it has reset.
+        # A real RKE2 deletes the stored password of a server that it has reset.
         if not item["metadata"]["name"].endswith(".node-password.rke2")
     }
 

@@ -89,6 +89,8 @@ class TokenDigest:
         is_bootstrap: Whether it has the form of the tokens that `rke2 token create` prints.
         modified: For a token that a server has stored, when it wrote it, in epoch seconds.
         is_malformed: Whether it begins with `K10`, but RKE2 cannot parse it as the long form.
+        as_agent_token: The SHA-256 of the whole text, if RKE2 would use that as the password of
+            an `agent-token`. It removes the prefix only for the user `node`.
     """
 
     password: str = field(repr=False)
@@ -96,6 +98,7 @@ class TokenDigest:
     is_bootstrap: bool
     modified: int = 0
     is_malformed: bool = False
+    as_agent_token: str = field(default="", repr=False, compare=False)
 
 
 class HiddenToken(str):
@@ -128,7 +131,11 @@ def parse_token(text: str) -> TokenDigest | None:
     has_user = prefix is not None and prefix[2] is not None
     is_bootstrap = not has_user and re.fullmatch(_BOOTSTRAP_TOKEN, password) is not None
     digest = hashlib.sha256(password.encode()).hexdigest()
-    return TokenDigest(digest, authority, is_bootstrap, is_malformed=is_malformed)
+    keeps_prefix = prefix is not None and prefix[2] != "node:"
+    whole = hashlib.sha256(text.strip().encode()).hexdigest() if keeps_prefix else ""
+    return TokenDigest(
+        digest, authority, is_bootstrap, is_malformed=is_malformed, as_agent_token=whole
+    )
 
 
 def reduce_value(key: str, text: str) -> str:

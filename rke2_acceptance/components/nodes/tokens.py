@@ -74,9 +74,13 @@ class Tokens(Observer):
             if not is_plain_path(path):
                 return None
             files = yield self.observer_for(PrivateFiles).read.subquery(node, [path])
-            return parse_token_file(files[path])
-        token = settings.values.get(key, [""])[-1]
-        return token.digest if isinstance(token, HiddenToken) else None
+            digest = parse_token_file(files[path])
+        else:
+            token = settings.values.get(key, [""])[-1]
+            digest = token.digest if isinstance(token, HiddenToken) else None
+        if key == "agent-token" and digest and digest.as_agent_token:
+            return replace(digest, password=digest.as_agent_token)
+        return digest
 
     @query
     def stored(self, server: Node, key: str) -> Query[TokenDigest | None]:

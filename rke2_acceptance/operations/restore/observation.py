@@ -199,7 +199,7 @@ class RestoreObserver(Observer):
             or_unknown(self.observer_for(Units).rke2_in_utc.subquery(state.node)),
             or_unknown(self.observer_for(FailedStarts).for_node.subquery(state.node)),
         )
-        if isinstance(unit, Unit) and unit.sub == "start" and unit.started:
+        if isinstance(unit, Unit) and unit.sub in {"start", "auto-restart"} and unit.started:
             with suppress(ParseError):
                 age = state.clock - int(parse_start_time(unit.started).timestamp())
                 state = replace(state, run_age=max(0, age))

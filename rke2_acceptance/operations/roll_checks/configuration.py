@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING
 
 from rke2_acceptance.cluster.inventory.cluster import Role
 from rke2_acceptance.cluster.inventory.parts import DEFAULT_POD_RANGE, DEFAULT_SERVICE_RANGE, Part
+from rke2_acceptance.cluster.queries.context import collect_findings
 from rke2_acceptance.cluster.queries.findings import Finding, Findings, Fix, Level
 from rke2_acceptance.cluster.queries.host.units import get_rke2_unit_name
 from rke2_acceptance.cluster.queries.kube.nodes import (
@@ -28,6 +29,7 @@ from rke2_acceptance.components.nodes.start_rules.shared_settings import (
     ServerSettings,
     check_shared_settings,
 )
+from rke2_acceptance.components.nodes.start_rules.tokens import check_agent_token
 from rke2_acceptance.components.nodes.startup import Startup
 from rke2_acceptance.components.nodes.tokens import Tokens
 from rke2_acceptance.operations.disruption.settings import get_running_settings
@@ -137,13 +139,20 @@ def check_join_token(roll: RollContext) -> Query[Findings]:
     peers = [
         server for server in roll.cluster.control_planes if server.name not in roll.state.nodes
     ]
-    keys = ["token"] if node.role is Role.CONTROL_PLANE else ["token", "agent-token"]
-    token, *accepted = yield [
+    token, *current = yield [
         tokens.configured.subquery(node, "token"),
-        *(tokens.current.subquery(peers, key) for key in keys),
+        *(tokens.current.subquery(peers, key) for key in ("token", "agent-token")),
     ]
+    is_server = node.role is Role.CONTROL_PLANE
+    accepted = current[:1] if is_server else current
     if token and token.password in {digest.password for _, digest in accepted}:
-        return ()
+        if not is_server:
+            return ()
+        # A server joins with any `agent-token`, and exits at the start after that.
+        startup = yield roll.query(Startup).settings.subquery(node)
+        known = dict(zip(("token", "agent-token"), current, strict=True))
+        findings = yield from collect_findings(check_agent_token(roll, node, startup, known))
+        return tuple(Finding(finding).copy_with(where=node.name) for finding in findings)
     observed = "has a token that is not this cluster's" if token else "has no token"
     source = format_advice(roll.cluster, accepted[0][0], f"sudo cat {DATA_DIR}/server/token")
     hint = Fix(

@@ -246,3 +246,27 @@ def test_one_lost_reply_of_a_starting_server_does_not_end_the_wait(
     monkeypatch.setattr(lab, "_wait", poll_once)
     lab.step("next", may_wait=True)
     assert isinstance(decisions[0], Wait) is goes_on
+
+
+def test_the_server_token_s_long_form_is_another_agent_token(lab):
+    for name in SERVERS:
+        add_settings(lab, name, f"agent-token-file: {SERVER_DIR}/token")
+    assert "remove `agent-token-file`" in lab.before().failures["startup"]
+
+
+def test_a_peer_s_agent_token_is_checked_again_before_its_start(lab):
+    lab.begin()
+    lab.advance("start")
+    add_settings(lab, SECOND, NEW_TOKEN)
+    assert f"{SECOND}: its `agent-token` is not the snapshot's" in lab.advance().failures["action"]
+    lab.on(SECOND, f"rm {CONFIG}.d/50-later.yaml")
+    lab.finish()
+
+
+@pytest.mark.parametrize(("names", "is_refused"), [((FIRST,), True), (SERVERS, False)])
+def test_a_provider_with_its_own_controller_is_a_critical_setting(lab, names, is_refused):
+    for name in names:
+        add_settings(lab, name, "cloud-provider-name: harvester")
+    failure = lab.before().failures.get("startup", "")
+    assert ("remove `cloud-provider-name`" in failure) is is_refused
+    assert bool(failure) is is_refused

@@ -61,7 +61,7 @@ def get_effective_value(settings: ConfigValues, key: str) -> str:
     """Return a shared setting in one spelling, with its default if it is not set."""
     default = _DEFAULTS[key]
     if default == "false":
-        return str(is_enabled(settings, key)).lower()
+        return str(is_enabled(settings, key) or _is_set_by_provider(settings, key)).lower()
     if key not in _LIST_KEYS:
         return get_value(settings, key) or default
     if items := get_items(settings, key):
@@ -72,6 +72,12 @@ def get_effective_value(settings: ConfigValues, key: str) -> str:
         ranges = map(ip_network, get_effective_value(settings, "service-cidr").split(","))
         return ",".join(str(services[_DNS_ADDRESS_INDEX]) for services in ranges)
     return default
+
+
+def _is_set_by_provider(settings: ConfigValues, key: str) -> bool:
+    """Return whether RKE2 turns the setting on because the provider brings its own controller."""
+    provider = get_value(settings, "cloud-provider-name")
+    return key == "disable-cloud-controller" and provider in {"harvester", "rancher-vsphere"}
 
 
 def _normalize_address(value: str) -> str:
@@ -146,4 +152,7 @@ def _check_key(
     ending = "" if is_fixed else ", or make the same change on every server first"
     # A restart applies even a fixed setting, because the cluster already has that value.
     hint = startup.advise(key, f"set `{key}` to {quote_value(expected)}", ending)
+    if _is_set_by_provider(startup.values, key):
+        observed = f"its `cloud-provider-name` turns `{key}` on"
+        hint = startup.advise("cloud-provider-name", "remove `cloud-provider-name`", ending)
     return Finding(observed, expected=comparison, hint=hint, level=level)

@@ -80,7 +80,7 @@ def check_node_token(
                 finding = finding.copy_with(level=Level.WARN, details=details)
         yield finding
     if is_server:
-        yield from _check_agent_token(ctx, node, startup, known)
+        yield from check_agent_token(ctx, node, startup, known)
 
 
 def _is_well_formed(token: TokenDigest | None, current: TokenDigest) -> bool:
@@ -124,7 +124,7 @@ def check_token(
     return None
 
 
-def _check_agent_token(
+def check_agent_token(
     ctx: Context,
     node: Node,
     startup: StartupSettings,

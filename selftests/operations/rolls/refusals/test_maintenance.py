@@ -8,6 +8,7 @@ import pytest
 from rke2_acceptance.cluster.queries.query import run_query
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.components.nodes.installation import Installation
+from rke2_acceptance.components.nodes.tokens import PasswdState
 from rke2_acceptance.components.secrets.encryption import EncryptionStatus
 from rke2_acceptance.operations.roll_checks import (
     certificates,
@@ -189,7 +190,19 @@ def test_a_rebuilt_node_needs_a_token_of_this_cluster(password, expected):
     token = password and SimpleNamespace(password=password)
     current = (CLUSTER.node(S1), SimpleNamespace(password="ours"))
     check = configuration.check_join_token(build_maintenance("replace"))
-    assert_check(check, [[token, current]], expected)
+    assert_check(check, [[token, current, current], None, (None, PasswdState.MISSING)], expected)
+
+
+@pytest.mark.parametrize(
+    ("configured", "stored", "expected"),
+    [("agent", "agent", ""), ("other", "agent", "`agent-token`"), (None, "agent", "`agent-token`")],
+)
+def test_a_rebuilt_server_needs_the_cluster_s_agent_token(configured, stored, expected):
+    token = SimpleNamespace(password="ours")
+    current = [(CLUSTER.node(S1), token), (CLUSTER.node(S1), SimpleNamespace(password=stored))]
+    own = (configured and SimpleNamespace(password=configured), PasswdState.MISSING)
+    answers = [[token, *current], SimpleNamespace(values={}), own, PasswdState.INTACT]
+    assert_check(configuration.check_join_token(build_maintenance("replace")), answers, expected)
 
 
 def build_status(key="old", stage="reencrypt_finished", *, enabled=True):

@@ -35,6 +35,9 @@ HARMLESS = [
     ("H5", EMPTY, r"/server/db/snapshots/\*"),
     ("before.snapshot-copy next.rollback", EMPTY, r"tail -c 32"),
     ("before.configuration next.configuration", EMPTY, r"/etc/hostname"),
+    # The Nodes only add a retention prefix that is no longer on disk, and `configuration` of the
+    # same step cannot pass without them.
+    ("before.snapshot before.snapshot-copy", WAYS, NODES),
     # Only a journal that shows the FAULT state keeps an active keepalived from being a standby.
     ("H24 next.vip", WAYS, r"journalctl -b -u keepalived"),
     # H13 reports one server's unit. H24 reads the units only to count the standbys.
@@ -73,7 +76,7 @@ HARMLESS = [
     ("next.volumes after.volumes", MISSING, r"/persistentvolumeclaims|/volumes"),
     # H16 and the gates `nodes` report a missing Node, and H17 a missing static pod.
     ("H17 H20 H25 H30 H31 H33", MISSING, NODES),
-    ("before.rancher before.snapshot-copy before.access before.room", MISSING, NODES),
+    ("before.rancher before.access before.room", MISSING, NODES),
     ("before.plans before.plan-selector next.plans after.versions after.labels", MISSING, NODES),
     ("H15 next.nodes next.recheck after.versions after.nodes", MISSING, STATIC_PODS),
     # H19 reports missing charts, and H20, H25 and H30 the missing workloads of add-ons.

@@ -153,6 +153,10 @@ def _check_key(
     # A restart applies even a fixed setting, because the cluster already has that value.
     hint = startup.advise(key, f"set `{key}` to {quote_value(expected)}", ending)
     if _is_set_by_provider(startup.values, key):
-        observed = f"its `cloud-provider-name` turns `{key}` on"
-        hint = startup.advise("cloud-provider-name", "remove `cloud-provider-name`", ending)
+        return Finding(
+            f"its `cloud-provider-name` turns `{key}` on",
+            expected=comparison,
+            hint=startup.advise("cloud-provider-name", "remove `cloud-provider-name`", ending),
+            level=level,
+        )
     return Finding(observed, expected=comparison, hint=hint, level=level)

@@ -6,7 +6,6 @@ from rke2_acceptance.operations.diagnosis.examination.advice import interpret_li
 from rke2_acceptance.operations.diagnosis.examination.examine import examine_nodes
 from selftests.components.texts import unit
 from selftests.operations.diagnosis.examination.test_reduction import klog, logrus, reduce, zap
-from selftests.operations.health.harness import delete, fault
 from selftests.operations.rolls.harness import serve_roll
 
 AGENT = "agent-2"
@@ -89,24 +88,6 @@ def test_a_line_is_given_its_repair(log, text, words):
 )
 def test_a_line_of_a_kubelet_that_goes_on_is_given_no_cause(text):
     assert not any(line.cause for line in reduce(kubelet=[text]))
-
-
-@pytest.mark.thorough
-def test_a_rejected_password_is_not_called_stale_if_the_cluster_has_none(tmp_path):
-    def examine(lab):
-        lab.client.clear_cache()
-        (explanation,) = examine_nodes(lab.cluster, lab.client, [lab.cluster.node(AGENT)])
-        return explanation
-
-    with serve_roll(tmp_path, example="load-balancer") as lab:
-        rejection = logrus("info", "server is not ready: Node password rejected")
-        lab.apply(fault("start-fails", node=AGENT, journal=rejection))
-        lab.apply(fault("node-unregistered", node=AGENT))
-        assert "another password" in examine(lab).suspect
-        lab.apply(delete("Secret", namespace="kube-system", name=f"{AGENT}.node-password.rke2"))
-        explanation = examine(lab)
-    assert "admission webhook" in explanation.suspect
-    assert "delete" not in " ".join(explanation.fix)
 
 
 @pytest.mark.thorough

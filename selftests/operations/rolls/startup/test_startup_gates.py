@@ -155,7 +155,6 @@ BROKEN = {
         "without the cluster's data",
     ),
     "another database": (databases("postgres://u:p@db/other"), "configuration", "another host"),
-    "node password": ([file(PASSWORD_FILE, "not-the-right-one\n")], "rejoin", "has registered"),
     "empty node password without a Secret": (
         [
             file(PASSWORD_FILE, "\n"),
@@ -179,7 +178,6 @@ BROKEN = {
         "configuration",
         "without spaces",
     ),
-    "no node password": ([remove(PASSWORD_FILE)], "rejoin", "password is missing"),
     "invalid admission file": (
         [drop_in("pod-security-admission-config-file: /etc/a"), file("/etc/a", "a: b\nc: [d\n")],
         "prerequisites",
@@ -261,6 +259,9 @@ BROKEN = {
     "cgroup v1": (CGROUP_V1, "target-settings", "cgroup v1"),
 }
 HEALTHY = {
+    # A real server starts with either, so they only warn.
+    "another node password": [file(PASSWORD_FILE, "not-the-right-one\n")],
+    "no node password": [remove(PASSWORD_FILE)],
     "allowed labels": [
         drop_in("node-label: [node.kubernetes.io/a=, topology.kubernetes.io/zone=a, x-k8s.io/b=c]")
     ],

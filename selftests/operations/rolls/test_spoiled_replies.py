@@ -67,7 +67,7 @@ HARMLESS = [
     ("before.budgets next.budgets", MISSING, r"budgets|/pods\?"),
     ("before.release-label next.release-label after.release-label", MISSING, r"labelSelector"),
     ("before.rejoin next.rejoin next.removed", MISSING, r"node-password"),
-    ("before.rejoin next.rejoin", WAYS, r"stat .*/agent-token$"),
+    ("before.rejoin next.rejoin next.join-token", WAYS, r"stat .*/agent-token$"),
     ("before.baseline next.batch", MISSING, r"^/api"),
     ("before.room", MISSING, r"/pods\?|/persistentvolumes"),
     ("next.addons next.workloads after.workloads", MISSING, r"/statefulsets"),

@@ -14,6 +14,7 @@ import pytest
 
 from machines.__main__ import _build_parser as build_machines_parser
 from machines.faults import FAULTS_OF_BOTH_MODES
+from machines.stages import Stage
 from rke2_acceptance.cli import dispatch
 from rke2_acceptance.cli.usage import SUBCOMMANDS
 from rke2_acceptance.cluster.inventory.loader import load_inventory
@@ -173,7 +174,7 @@ def test_python_module_accepts_its_arguments(command):
     assert importlib.util.find_spec(module), f"{command}: no such module"
     if module == "machines" and arguments:
         faults = getattr(build_machines_parser().parse_args(arguments), "fault", [])
-        fault_names = {fault.name for fault in FAULTS_OF_BOTH_MODES}
+        fault_names = {*Stage, *(fault.name for fault in FAULTS_OF_BOTH_MODES)}
         assert set([faults] if isinstance(faults, str) else faults) <= fault_names
 
 

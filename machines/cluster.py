@@ -24,8 +24,9 @@ KUBECONFIG_PATH: Final = "/etc/rancher/rke2/rke2.yaml"
 ENCRYPTION_CONFIG_PATH: Final = f"{DATA_DIR}/server/cred/encryption-config.json"
 SERVER_UNIT: Final = "rke2-server.service"
 _TLS_DIR: Final = f"{DATA_DIR}/server/tls"
+_ETCD_POD_PATH: Final = "/api/v1/namespaces/kube-system/pods/etcd-{name}"
 API_READ_PROBES: Final = {
-    "/api/v1/namespaces/kube-system/pods/etcd-{name}": "kubernetes.io/config.mirror",
+    _ETCD_POD_PATH: "kubernetes.io/config.mirror",
     "/api/v1/nodes/{name}": '"bootID"',
     "/api/v1/namespaces/kube-system": '"uid"',
     "/api/v1/namespaces/kube-system/secrets?limit=1": '"SecretList"',
@@ -77,8 +78,8 @@ def install_control_planes(
 
 def _is_etcd_pod_listed(server: Container) -> bool:
     """Return whether the server's API lists its etcd pod."""
-    path = f"/api/v1/namespaces/kube-system/pods/etcd-{server.machine.name}"
-    return "kubernetes.io/config.mirror" in _query_local_api(server, path).stdout
+    path = _ETCD_POD_PATH.format(name=server.machine.name)
+    return API_READ_PROBES[_ETCD_POD_PATH] in _query_local_api(server, path).stdout
 
 
 def wait_for_vip_holder(machine: Machine) -> None:

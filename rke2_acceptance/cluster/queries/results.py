@@ -345,13 +345,13 @@ def require_executed(result: Result) -> CommandResult:
             f"could not be started (command missing, exit status {result.rc}): "
             f"{stderr_reason(result)}"
         )
-        named = _MISSING_COMMAND.search(stderr_reason(result))
+        command = _MISSING_COMMAND.search(stderr_reason(result))
         raise _inconclusive_error(
             result,
             "a required command is missing",
             detail,
             Fix(f"install it on {result.request.host}", Effect.HARMLESS),
-            obstacle=f"a required command is missing: {named[1]}" if named else "",
+            obstacle=f"a required command is missing: {command[1]}" if command else "",
         )
     return result
 

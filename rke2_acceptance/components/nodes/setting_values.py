@@ -132,9 +132,9 @@ def parse_token(text: str) -> TokenDigest | None:
     is_bootstrap = not has_user and re.fullmatch(_BOOTSTRAP_TOKEN, password) is not None
     digest = hashlib.sha256(password.encode()).hexdigest()
     keeps_prefix = prefix is not None and prefix[2] != "node:"
-    whole = hashlib.sha256(text.strip().encode()).hexdigest() if keeps_prefix else ""
+    text_digest = hashlib.sha256(text.strip().encode()).hexdigest() if keeps_prefix else ""
     return TokenDigest(
-        digest, authority, is_bootstrap, is_malformed=is_malformed, as_agent_token=whole
+        digest, authority, is_bootstrap, is_malformed=is_malformed, as_agent_token=text_digest
     )
 
 

@@ -187,10 +187,10 @@ class Rejoin:
         if len({frozenset(member.id for member in state.members) for state in servers}) <= 1:
             return None
         details = [f"{state.name}: {conditions.format_members(state)}" for state in servers]
-        left = self.cluster.limits.peer_rejoin - min(state.start_age for state in servers)
-        if left >= 0:
+        remaining = self.cluster.limits.peer_rejoin - min(state.start_age for state in servers)
+        if remaining >= 0:
             condition = "all servers list the same etcd members"
-            return Wait(condition, reason="; ".join(details), seconds_left=left)
+            return Wait(condition, reason="; ".join(details), seconds_left=remaining)
         finding = Finding("the servers do not list the same etcd members", details=details)
         return Stop((finding,), has_failed=True)
 
@@ -247,9 +247,9 @@ class Rejoin:
             if other.run_age is not None and (other.is_server or other is state)
         )
         age = min(ages)
-        if (left := self.cluster.limits.peer_rejoin - age) >= 0:
+        if (remaining := self.cluster.limits.peer_rejoin - age) >= 0:
             hint = format_unit_hint(state.name, get_rke2_unit_name(node))
-            return Wait(condition, hint, self._describe_wait(state), left)
+            return Wait(condition, hint, self._describe_wait(state), remaining)
         return _build_join_failure(state, f"timed out after {age} s waiting until {condition}")
 
     def _describe_wait(self, state: NodeState) -> str:

@@ -139,9 +139,10 @@ def check_join_token(roll: RollContext) -> Query[Findings]:
     peers = [
         server for server in roll.cluster.control_planes if server.name not in roll.state.nodes
     ]
+    keys = ("token", "agent-token")
     token, *current = yield [
         tokens.configured.subquery(node, "token"),
-        *(tokens.current.subquery(peers, key) for key in ("token", "agent-token")),
+        *(tokens.current.subquery(peers, key) for key in keys),
     ]
     is_server = node.role is Role.CONTROL_PLANE
     accepted = current[:1] if is_server else current
@@ -150,8 +151,8 @@ def check_join_token(roll: RollContext) -> Query[Findings]:
             return ()
         # A server joins with any `agent-token`, and exits at the start after that.
         startup = yield roll.query(Startup).settings.subquery(node)
-        known = dict(zip(("token", "agent-token"), current, strict=True))
-        findings = yield from collect_findings(check_agent_token(roll, node, startup, known))
+        by_key = dict(zip(keys, current, strict=True))
+        findings = yield from collect_findings(check_agent_token(roll, node, startup, by_key))
         return tuple(Finding(finding).copy_with(where=node.name) for finding in findings)
     observed = "has a token that is not this cluster's" if token else "has no token"
     source = format_advice(roll.cluster, accepted[0][0], f"sudo cat {DATA_DIR}/server/token")

@@ -11,6 +11,7 @@ from rke2_acceptance.common.workstation.installation import COMMAND_NAME, ROLL_T
 from rke2_acceptance.procedures.model.run_kinds import list_shared_options
 from rke2_acceptance.session.arguments import invocation
 from rke2_acceptance.session.arguments.acceptances import accepts_for_drills, read_drill_acceptances
+from rke2_acceptance.session.own_gates import validation
 from rke2_acceptance.session.rolls import options
 from rke2_acceptance.session.state import ROLL_MODULES, ROLL_REQUEST
 
@@ -53,6 +54,12 @@ def pytest_collection_modifyitems(
     """Take the gates of a roll out of pytest's loop, because only the roll tells which are due."""
     selected = options.parse_marker(config.option.markexpr)
     if ROLL_REQUEST in config.stash:
+        from rke2_acceptance.session.rolls.procedure import ROLL
+
+        # No mistake in a gate may keep a roll from being looked at or abandoned.
+        if selected and selected[1] not in {"status", "abandon"}:
+            validation.require_whole_steps(ROLL.steps, items)
+            validation.require_suite_fixtures(items)
         config.stash[ROLL_MODULES] = {
             item.path.stem: module for item in items if (module := item.getparent(pytest.Module))
         }

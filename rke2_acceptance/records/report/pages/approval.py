@@ -10,8 +10,9 @@ from rke2_acceptance.cluster.queries.context import WARNINGS
 from rke2_acceptance.common.findings.verdicts import Verdict
 from rke2_acceptance.common.messages.text import format_first_names
 from rke2_acceptance.common.messages.times import parse_utc
-from rke2_acceptance.procedures.gates import get_rules
+from rke2_acceptance.procedures.gates import STEPS, get_rules
 from rke2_acceptance.procedures.model.procedure import TaskGraph
+from rke2_acceptance.procedures.runbook.bring_up import DONE_CRITERIA
 from rke2_acceptance.records.applylog.describe import (
     ATTESTATION_FACT,
     Attestation,
@@ -26,10 +27,11 @@ from rke2_acceptance.records.applylog.restore import NORMAL_START_OF
 from rke2_acceptance.records.applylog.state.log_state import LogState
 from rke2_acceptance.records.report.cards import Card
 from rke2_acceptance.records.report.findings import as_list
+from rke2_acceptance.records.report.pages.phases import PhaseEntry
 from rke2_acceptance.records.report.pages.sections import RunHistory
 from rke2_acceptance.records.standing.approvals import Approval
 from rke2_acceptance.records.standing.decision import Standing
-from rke2_acceptance.records.standing.deviations import Deviation
+from rke2_acceptance.records.standing.deviations import Deviation, describe_edits
 
 _MAX_NAMED_GATES: Final = 6
 _VARIABLE_LINES: Final = 9
@@ -82,14 +84,31 @@ def describe_missing_evidence(
         yield f"{format_first_names(list(dict.fromkeys(gate_ids)), _MAX_NAMED_GATES)}: {reason}."
 
 
+def describe_own_runbook(standing: Standing, phases: Iterable[PhaseEntry]) -> list[str]:
+    """Return a sentence for the site's edits of the runbook, and one for its own phases."""
+    own_phases = ", ".join(
+        f"{entry.phase.value} ({entry.format_done_count()})"
+        for entry in phases
+        if entry.phase not in STEPS
+    )
+    texts = (describe_edits(standing), own_phases and f"own phases: {own_phases}")
+    return [f"{text[0].upper()}{text[1:]}." for text in texts if text]
+
+
 def count_free_lines(
-    cards: Sequence[Card], open_texts: Sequence[str], approval: Approval | None
+    cards: Sequence[Card],
+    open_texts: Sequence[str],
+    approval: Approval | None,
+    standing: Standing,
+    runbook_texts: Sequence[str],
 ) -> int:
-    """Return how many lines what is open and the approval leave for deviations and notes."""
+    """Return how many lines the other parts of the summary leave for deviations and notes."""
     taken = sum(
         _count_lines(card.label, card.gate_names, card.headline[:160]) for card in cards[:3]
     )
     taken = max(1, taken + len(cards[3:4]) + sum(map(_count_lines, open_texts)))
+    if runbook_texts:
+        taken += _count_lines(*runbook_texts) + len(standing.rows) - len(DONE_CRITERIA)
     if approval:
         changes = shorten_changes(approval.changes)
         taken += 1 + (_count_lines("Changed since", *changes) if changes else 0)

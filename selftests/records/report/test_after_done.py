@@ -168,7 +168,7 @@ def test_an_approval_names_changes_that_leave_every_row_as_it_was(done):
     approve(done.decide("C.6", **{RAISED_LIMITS_FACT: RAISED})).decide("C.6")
     finish_roll(done, "reboot")
     assert list_changes(done) == [
-        "a deviation of C.6 has ended",
+        "C.6: a deviation from a limit is new or has ended",
         "maintenance (reboot) is completed: 1 of 1 node passed",
     ]
     assert "etcd was restored" in list_changes(done.restore())

@@ -15,6 +15,7 @@ from rke2_acceptance.records.report.pages import render
 from rke2_acceptance.records.report.pages.sections import RunHistory
 from selftests.records.applylog.log_builder import NODES, LogBuilder
 from selftests.records.report.test_after_done import RAISED, approve
+from selftests.records.report.test_edited_runbook import EDGE, declare, pass_gates
 
 pytestmark = pytest.mark.external
 
@@ -258,9 +259,12 @@ def test_no_page_is_wider_than_its_screen(tab, page, width):
         assert tab.evaluate("document.documentElement.scrollWidth") <= width
 
 
+@pytest.mark.parametrize("is_edited", [False, True])
 @pytest.mark.parametrize("failing", [(), ("D2.flows", "G.8")])
-def test_the_signed_part_fits_on_the_first_screen(tab, tmp_path, failing):
+def test_the_signed_part_fits_on_the_first_screen(tab, tmp_path, failing, is_edited):
     story = LogBuilder().accept().add(LineKind.RUN_START, nodes=NODES, mode="lab")
+    if is_edited:
+        pass_gates(declare(story, EDGE, edits=[["C.7", "1"], ["F1.ping", "2"]]), "edge.1", "edge.2")
     story.decide("C.6", **{RAISED_LIMITS_FACT: RAISED})
     for number in range(9):
         story.add(LineKind.NOTE, name="Ada", text=f"decision {number}")

@@ -9,6 +9,7 @@ from rke2_acceptance.common.workstation.installation import EXAMPLES_DIR
 from rke2_acceptance.procedures import gates
 from rke2_acceptance.procedures.gates.sources import read_declarations
 from rke2_acceptance.procedures.model.declarations import Declarations
+from selftests.session.own_gates.runbook_edits import Checkout
 from selftests.session.suite import begin, log_lines, verdicts
 
 HEADER = "import os, pytest; from rke2_acceptance.api import gate, phase\n"
@@ -55,6 +56,11 @@ class Repository:
     @property
     def lines(self):
         return log_lines(self.path / "reports", self.log_directory.name)
+
+
+@pytest.fixture
+def checkout(tmp_path):
+    return Checkout(tmp_path)
 
 
 @pytest.fixture

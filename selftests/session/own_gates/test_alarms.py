@@ -221,7 +221,7 @@ def test_the_digest_of_a_failure_is_kept_until_the_gate_passes(story):
 
 
 def test_only_a_known_and_different_digest_is_a_deviation():
-    assert "(digest old, now new)" in describe_changed_code("shop.1", "old", "new")
+    assert "between its FAIL and this PASS" in describe_changed_code("shop.1", "old", "new")
     assert not describe_changed_code("shop.1", "old", "old")
     assert not describe_changed_code("shop.1", None, "new")
 

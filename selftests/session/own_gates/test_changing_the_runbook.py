@@ -1,44 +1,13 @@
 """The manual's changes to the runbook, each made in one file of a copy and run on the lab."""
 
-import shutil
-
 import pytest
 
 from rke2_acceptance.procedures.gates import Phase
 from selftests.passed import pass_all_before
-from selftests.project.tree import ROOT
 from selftests.session.own_gates.runbook_edits import move_test, read_example
-from selftests.session.suite import log_lines, suite, verdicts
+from selftests.session.suite import log_lines, verdicts
 
 pytestmark = pytest.mark.thorough
-
-
-class Checkout:
-    def __init__(self, path):
-        self.path, self.reports = path, path / "reports"
-        for name in ("rke2_acceptance", "tests", "fixtures", "inventories"):
-            shutil.copytree(ROOT / name, path / name)
-        for name in ("conftest.py", "pyproject.toml"):
-            shutil.copy(ROOT / name, path)
-
-    def edit(self, name, old, new):
-        text = (self.path / name).read_text()
-        assert text.count(old) == 1
-        (self.path / name).write_text(text.replace(old, new))
-
-    def run(self, *arguments, status=0):
-        ended = suite("--lab", f"--reports={self.reports}", *arguments, cwd=self.path, fresh=True)
-        assert ended.status == status, ended.screen
-        return ended.text
-
-    @property
-    def order(self):
-        return " ".join(line["gate"] for line in log_lines(self.reports) if line["kind"] == "gate")
-
-
-@pytest.fixture
-def checkout(tmp_path):
-    return Checkout(tmp_path)
 
 
 def test_another_limit_and_another_order_in_phase_c(checkout):

@@ -1,20 +1,25 @@
 """An edited built-in gate must still do something, and the run says that it was edited."""
 
 from base64 import urlsafe_b64encode
+from contextlib import nullcontext
 from datetime import UTC, datetime
 from hashlib import sha256
 from types import SimpleNamespace
 
 import pytest
+from msgspec.structs import replace
 
 from rke2_acceptance.cluster.queries.milestones import FAULT_CONFIRMED, LOCKING, REFRESHING, RESET
 from rke2_acceptance.procedures.gates import get_gate
+from rke2_acceptance.procedures.gates.edited_runbook import require_guards_kept
 from rke2_acceptance.procedures.gates.source_file import TESTS_DIR
+from rke2_acceptance.procedures.gates.sources import read_built_in_tests
+from rke2_acceptance.procedures.model.declarations import DeclarationError
 from rke2_acceptance.procedures.runbook.bring_up import BRING_UP
 from rke2_acceptance.session import startup
 from rke2_acceptance.session.outcomes import GateAttempt
 from rke2_acceptance.session.own_gates import loading
-from rke2_acceptance.session.own_gates.edited_gates import find_missing_change, find_missing_check
+from rke2_acceptance.session.own_gates.edited_gates import find_missing_change
 
 
 @pytest.mark.parametrize(
@@ -37,9 +42,11 @@ def test_an_edited_drill_must_have_run(gate_id, other_step, proof):
 
 
 @pytest.mark.parametrize("gate_id", ["P3", "C.1", "G.3", "F6-1", "0.6"])
-def test_only_an_ordinary_gate_with_a_new_claim_may_check_nothing(gate_id):
-    assert find_missing_check(gate_id, edited_claims=())
-    assert (find_missing_check(gate_id, edited_claims=[gate_id]) is None) is (gate_id == "0.6")
+def test_only_an_ordinary_gate_may_become_a_sign_off(gate_id):
+    tests = [replace(test, attested=test.id == gate_id) for test in read_built_in_tests()]
+    refusal = pytest.raises(DeclarationError, match=f"{gate_id} cannot be dropped")
+    with nullcontext() if gate_id == "0.6" else refusal:
+        require_guards_kept(tests)
 
 
 def test_a_restore_collects_nothing_of_the_runbook():

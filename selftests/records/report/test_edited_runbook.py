@@ -97,6 +97,12 @@ def test_a_verdict_counts_only_for_its_claim(done):
     assert list_due(declare(done)) == {"D2.operator"}
 
 
+@pytest.mark.parametrize("gate_id", ["0.3", "0.6", "F2.pre", "G.3"])
+def test_the_next_step_has_the_attestation_that_a_new_claim_needs(done, gate_id):
+    declare(done.decide(gate_id, "ATTESTED", attested=ADA), claims=[[gate_id, "stricter"]])
+    assert f"--attest={gate_id}=" in compute_standing(done.log).next_step.step
+
+
 def test_a_claim_that_a_release_has_reworded_ends_nothing(done):
     pass_gates(done, "C.7", title="an earlier wording", **{DIGEST_FACT: "1"})
     assert not list_due(declare(done, edits=[["C.7", "1"]]))

@@ -54,7 +54,8 @@ _START_ADVICE: Final = re.compile(r"systemctl (?:\S+ )?(?:re)?start|seal\.sh (?:
 # The timers must still be waiting at the end, so that only the cleanup can have removed them.
 _UNDO_TIMER_SECONDS: Final = 1800
 _NEXT_PREFIX: Final = "next: rke2-acceptance "
-_WAIT_SECONDS: Final = 400.0
+_WAIT_SECONDS: Final = 180.0
+_RECOVERY_SECONDS: Final = 90.0
 
 
 @dataclass(frozen=True, slots=True)
@@ -180,7 +181,7 @@ def _require_no_start_advised(output: str) -> None:
 
 def _wait_for_next_step(team: _Team) -> str:
     """Repeat `restore status` for as long as it says to wait, and return its last output."""
-    deadline = time.monotonic() + _WAIT_SECONDS
+    deadline = time.monotonic() + tarballs.scale_timeout(_WAIT_SECONDS)
     while "Do nothing until" in (output := team.run_as_lead("restore status")):
         if time.monotonic() > deadline:
             raise UnexpectedResultError(f"the wait does not end\n{output}")
@@ -232,7 +233,7 @@ def _clear_latch(team: _Team) -> None:
     """Run the last printed command, and require that nothing of the drill remains."""
     require_texts(_wait_for_next_step(team), ["The servers have recovered"])
     team.run_printed("--clear-latch")
-    lab.wait_until_healthy(_WAIT_SECONDS)
+    lab.wait_until_healthy(tarballs.scale_timeout(_RECOVERY_SECONDS))
     _require_no_leftovers()
     _require_no_agent_joined()
 

@@ -11,12 +11,13 @@ from typing import TYPE_CHECKING, Any, Final
 
 from machines import commands, dirs, lab, network, topology
 from machines.commands import format_tail
+from machines.tarballs import scale_timeout
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping, Sequence
     from pathlib import Path
 
-_PYTEST_TIMEOUT_SECONDS: Final = 2400.0
+_PYTEST_TIMEOUT_SECONDS: Final = 600.0
 
 
 class UnexpectedResultError(Exception):
@@ -61,9 +62,10 @@ def run_suite(selection: Sequence[str], *, reports: Path, output: Path, **env: s
     """Run pytest with the arguments in `selection` and save what it prints to `output`.
 
     Raises:
-        UnexpectedResultError: The run timed out after 40 minutes.
+        UnexpectedResultError: The run timed out.
     """
     before = len(read_apply_log(reports))
+    timeout = scale_timeout(_PYTEST_TIMEOUT_SECONDS)
     command = [
         *network.build_workstation_prefix(),
         *(sys.executable, "-m", "pytest", "-vv", "-p", "no:cacheprovider"),
@@ -80,13 +82,11 @@ def run_suite(selection: Sequence[str], *, reports: Path, output: Path, **env: s
             stderr=subprocess.STDOUT,
             text=True,
             errors="backslashreplace",
-            timeout=_PYTEST_TIMEOUT_SECONDS,
+            timeout=timeout,
             check=False,
         )
     except subprocess.TimeoutExpired as error:
-        raise UnexpectedResultError(
-            f"pytest timed out after {_PYTEST_TIMEOUT_SECONDS:.0f} s ({error})"
-        ) from None
+        raise UnexpectedResultError(f"pytest timed out after {timeout:.0f} s ({error})") from None
     output.write_text(result.stdout)
     lines = read_apply_log(reports)[before:]
     unwrapped = result.stdout.replace("\n" + " " * 12, " ")

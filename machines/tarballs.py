@@ -23,6 +23,7 @@ _INSTALLED_PROGRAM: Final = "/usr/local/bin/rke2"
 _KUBERNETES_VERSIONS: Final = tuple(
     version.partition("+")[0] for version in topology.POD_LAB_VERSIONS
 )
+_REAL_SLOWDOWN: Final = 4
 _VERSION_PATTERN: Final = re.compile(r"rke2 version ((v[\d.]+)\S*)")
 
 
@@ -48,6 +49,11 @@ def list_tarballs() -> tuple[Tarball, ...]:
 def is_real_rke2() -> bool:
     """Return whether the lab runs RKE2's own program instead of the stand-in."""
     return bool(list_tarballs())
+
+
+def scale_timeout(seconds: float) -> float:
+    """Return a timeout for the stand-in, or a longer one if a real RKE2 has to start."""
+    return seconds * _REAL_SLOWDOWN if is_real_rke2() else seconds
 
 
 @functools.cache

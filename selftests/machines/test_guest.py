@@ -89,6 +89,12 @@ def test_the_first_member_makes_a_cluster_of_one_and_keeps_its_name(node_dirs):
     assert written["initial-cluster-state"] == "existing"
 
 
+def test_etcd_serves_http_only_on_a_port_of_its_own_as_in_rke2(node_dirs):
+    etcd.prepare_member("rke-cp01", "10.72.0.21", server=None, token="t")
+    written = yaml.safe_load((node_dirs / "server/db/etcd/config").read_text())
+    assert written["listen-client-http-urls"] == "https://127.0.0.1:2382"
+
+
 _FIRST = {
     "ID": 255,
     "name": "rke-cp01-0",

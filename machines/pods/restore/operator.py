@@ -15,6 +15,7 @@ from machines import dirs
 from machines.commands import format_tail
 from machines.operator_login import SERVER_ALIAS, UNPRIVILEGED_USER_ID, create_operator_login
 from machines.suite import UnexpectedResultError, require_texts
+from machines.tarballs import scale_timeout
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -32,7 +33,7 @@ _ACTION_TITLE: Final = re.compile(r"Step \d+ of about \d+: (.*)")
 _ACTION_COMMAND: Final = re.compile(r"(?m)^ *(?:run)? +(bash \S.*)$")
 _NEXT_COMMAND: Final = re.compile(r"(?m)^ *next\s+rke2-acceptance restore \w+(.*)$")
 # This is longer than the suite's own waits, so that a failure shows the suite's message.
-_TIMEOUT_SECONDS: Final = 1900.0
+_TIMEOUT_SECONDS: Final = 700.0
 _MAX_ACTIONS: Final = 40
 
 
@@ -69,7 +70,8 @@ class Operator:
         """Run a line of shell, require its exit status, and return its output."""
         self.last_line = line
         started = time.monotonic()
-        result = self.login.run("sh", "-c", line, cwd=self.login.home, timeout=_TIMEOUT_SECONDS)
+        timeout = scale_timeout(_TIMEOUT_SECONDS)
+        result = self.login.run("sh", "-c", line, cwd=self.login.home, timeout=timeout)
         output = result.stdout + result.stderr
         ending = f"exit {result.returncode} after {time.monotonic() - started:.1f} s"
         with self.transcript.open("a") as transcript:

@@ -152,6 +152,11 @@ class RepeatableStep:
 
         return declare
 
+    @property
+    def tests(self) -> dict[str, Callable[..., None]]:
+        """The test of each gate by its ID, even if a gate on which it depends is missing."""
+        return {gate_id: declared.test for gate_id, declared in self._gates.items()}
+
     def list_gates(self, kind: str | None = None) -> list[DeclaredGate]:
         """Return the gates of one kind of the procedure, or of all kinds, in running order.
 

@@ -6,6 +6,7 @@ import urllib.parse
 
 import pytest
 
+from rke2_acceptance.records.applylog.describe import format_evidence_lines
 from rke2_acceptance.records.applylog.redaction.redact import REDACTED_MARKER, redact
 
 SECRET = "Zq9xHunter2Pass77"
@@ -150,3 +151,9 @@ def test_a_ceph_key_of_the_type_aes256k_is_hidden():
     key = "AgDAdINqBQAAACAAYW4gaW52ZW50ZWQga2V5IG9mIDMyIGJ5dGVzIC4uLi4="
     line = "auth: error setting modifier for [client.csi] type=key val={}: Malformed input"
     assert redact(line.format(key)) == line.format(REDACTED_MARKER)
+
+
+def test_the_margin_of_quoted_evidence_is_no_table():
+    entries = [{"stdout": "1799446294 /var/lib/rancher/rke2/server/cred/passwd"}, {"stdout": "up"}]
+    text = "\n".join(line for entry in entries for line in format_evidence_lines(entry))
+    assert redact(text) == text

@@ -95,7 +95,7 @@ MISTAKES = {
         lambda text, _: f"{text}\ndef test_offsite(cluster): assert not cluster.nodes",
         "would run without it|would run without this test",
     ),
-    "an emptied file": (lambda *_: "", "collect|has no test|no phase has the marker|--gate"),
+    "an emptied file": (lambda *_: "", "collect|has no test|Unknown marker"),
     "a skipped file": (
         lambda text, _: f"{text}\nimport pytest\npytest.importorskip('no_such_module')",
         "did not collect|cannot be imported",

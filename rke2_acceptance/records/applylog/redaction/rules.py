@@ -104,9 +104,10 @@ _HEADER_PATTERNS = {
         rf"(?m)^[ \t]*+{_UPPERCASE_HEADER_CELL}(?>(?: "
         rf"{{2,}}|\t++){_UPPERCASE_HEADER_CELL})++[ \t]*$"
     ),
+    # The margin of quoted evidence, as in `stdout | cred/passwd`, is no column.
     "|": re.compile(
-        rf"(?m)^[ \t]*+(?:\|[ \t]*+)?{_HEADER_CELL}[ \t]*+(?>\|[ \t]*+{_HEADER_CELL}[ "
-        rf"\t]*+)++\|?[ \t]*$"
+        rf"(?m)^[ \t]*+(?!(?:stdout|stderr|body) \| )(?:\|[ \t]*+)?{_HEADER_CELL}[ \t]*+"
+        rf"(?>\|[ \t]*+{_HEADER_CELL}[ \t]*+)++\|?[ \t]*$"
     ),
     ",": re.compile(r"(?m)^\"?[\w.-]++\"?(?>,\"?[\w.-]++\"?)++$"),
     ";": re.compile(r"(?m)^\"?[\w.-]++\"?(?>;\"?[\w.-]++\"?)++$"),

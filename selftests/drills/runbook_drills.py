@@ -52,12 +52,13 @@ def build_restore(context, snapshot):
     )
 
 
-def build_drain(context, record):
+def build_drain(context, record, node="first agent"):
     limits = context.cluster.limits
     options = f"--ignore-daemonsets --delete-emptydir-data --timeout={limits.drain:g}s"
     return WorkerDrain(
         context,
         record,
+        node=node,
         drain=lambda node: f"{UNIT_KUBECTL} drain {node} {options}",
         uncordon=lambda node: f"{UNIT_KUBECTL} uncordon {node}",
         drained_within=limits.drain,
@@ -66,11 +67,12 @@ def build_drain(context, record):
     )
 
 
-def build_reboot(context, record):
+def build_reboot(context, record, node="second agent"):
     limits = context.cluster.limits
     return WorkerReboot(
         context,
         record,
+        node=node,
         reboot="systemctl reboot",
         ready_within=limits.reboot,
         settled_within=limits.reboot_residue,

@@ -24,8 +24,10 @@ def pytest_runtest_call(item):
     def record_call(self, *args, **kwargs):
         fixture = fixture_names.get(type(self.observer))
         parameters = list(inspect.signature(self.definition.method).parameters)
-        if fixture and parameters in (["self"], ["self", "node"]):
-            used.append(f"{fixture}.{self.definition.name}")
+        name = f"{fixture}.{self.definition.name}"
+        takes_command = any(parameter.endswith("command") for parameter in parameters)
+        if fixture and (takes_command or parameters in (["self"], ["self", "node"])):
+            used.append(name)
         return call(self, *args, **kwargs)
 
     with pytest.MonkeyPatch.context() as monkeypatch:

@@ -1,15 +1,18 @@
 """Tests of the requests that a phase prefetches before its first gate."""
 
 import inspect
+from dataclasses import replace
 from datetime import UTC, datetime
+from importlib import import_module
 from itertools import chain
 
 import pytest
 
-from rke2_acceptance.cluster.queries.query import QueryMethod
+from rke2_acceptance.cluster.queries.query import NotQueried, QueryMethod
 from rke2_acceptance.cluster.queries.requests import HostCommand, NoResponse, is_short_lived
+from rke2_acceptance.cluster.queries.user_code import running_test
 from rke2_acceptance.components.nodes.identity import build_identity_requests
-from rke2_acceptance.procedures.gates import GATES
+from rke2_acceptance.procedures.gates import GATES, get_gate
 from rke2_acceptance.session.batch import (
     list_gate_queries,
     list_gate_requests,
@@ -19,11 +22,32 @@ from selftests.components.world import wetopi
 
 
 @pytest.mark.parametrize("gate", [gate for gate in GATES if gate.queries], ids=lambda gate: gate.id)
-def test_a_gate_declares_only_queries_that_take_nothing_or_a_node(gate):
-    assert len(set(gate.queries)) == len(gate.queries)
-    for query, _ in list_gate_queries(gate, None, wetopi()):
+def test_a_gate_declares_only_queries_whose_arguments_are_known(gate):
+    import_module("tests.f.test_1_network")
+    queries = list(list_gate_queries(gate, None, wetopi()))
+    assert len(set(gate.queries)) == len(gate.queries) == len(queries)
+    for query, args in queries:
         assert isinstance(query, QueryMethod)
-        assert list(inspect.signature(query.method).parameters) in (["self"], ["self", "node"])
+        assert list(inspect.signature(query.method).parameters)[1 + len(args) :] == []
+        assert not any(isinstance(argument, NotQueried) for argument in args)
+
+
+@pytest.mark.parametrize(
+    ("gate_id", "program"),
+    [("F1.e", "ping"), ("F1.ping", "ping"), ("F1.trace", "traceroute"), ("F1.3300", "nc")],
+)
+def test_a_test_s_command_is_in_the_batch_unless_the_test_is_edited(gate_id, program):
+    import_module("tests.f.test_1_network")
+
+    def list_probes(gate):
+        with running_test(is_users=True):
+            requests = list_gate_requests(gate, None, wetopi())
+        return [request for request in requests if request.command.startswith(f"{program} ")]
+
+    probes = list_probes(get_gate(gate_id))
+    assert {probe.host for probe in probes} == {node.name for node in wetopi().nodes}
+    assert not any(probe.is_private or probe.is_from_test for probe in probes)
+    assert not list_probes(replace(get_gate(gate_id), code_digest="edited"))
 
 
 class RecordingClient:

@@ -75,6 +75,13 @@ if TYPE_CHECKING:
     from rke2_acceptance.components.secrets.encryption import Encryption
     from rke2_acceptance.session.run import Run
 
+# F2.pre demands these values of the StorageClass in Git, and F2.class of the installed one.
+EXPECTED_CLASS = {
+    "provisioner": "rbd.csi.ceph.com",
+    "allowVolumeExpansion": True,
+    "reclaimPolicy": "Delete",  # Otherwise images stay when their claims are deleted.
+}
+
 
 @gate(
     "F2.enc-i",
@@ -167,7 +174,7 @@ def test_the_driver_may_be_installed_with_what_there_is(
     require_no_findings(checkout_findings)
     ceph_findings = check_ceph_fits_settings(ceph_settings.ceph_cluster(), config, cluster)
     class_findings = (
-        *check_classes_in_files(config.classes, cluster),
+        *check_classes_in_files(config.classes, EXPECTED_CLASS, cluster),
         *ceph_settings.missing_secrets(config),
     )
     warnings = (
@@ -282,7 +289,7 @@ def test_the_storage_class_is_as_designed(
         "be created again to change its parameters"
     )
     where = f"StorageClass {ceph.storage_class}"
-    for problem in list_storage_class_problems(storage_class, cluster):
+    for problem in list_storage_class_problems(storage_class, EXPECTED_CLASS, cluster):
         with softly(where, fix):
             raise AssertionError(problem)
     with softly(where, fix):

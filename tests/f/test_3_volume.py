@@ -31,14 +31,18 @@ def test_a_claim_is_bound_in_time(
 
     STOP: PVC Pending (describe it; check provisioner logs).
     """
+    size = "1Gi"
     findings, summary = volume.provision(
-        claim_name="ceph-rbd-test", pod_name="ceph-rbd-test", within=cluster.limits.pvc_bound
+        claim_name="ceph-rbd-test",
+        size=size,
+        pod_name="ceph-rbd-test",
+        within=cluster.limits.pvc_bound,
     )
     record("volume", summary)
     require_no_findings(findings)
     record(
         "observed",
-        f"The claim was Bound after {summary['seconds']} s, to the RBD image "
+        f"The claim of {size} was Bound after {summary['seconds']} s, to the RBD image "
         f"{summary.get('image')}.",
     )
 

@@ -39,6 +39,7 @@ def test_a_drained_worker_is_emptied_and_takes_pods_again(
     drain = WorkerDrain(
         drill_context,
         record,
+        node="first agent",  # or a name, such as "rke-platform03"
         drain=lambda node: f"{UNIT_KUBECTL} drain {node} {options}",
         uncordon=lambda node: f"{UNIT_KUBECTL} uncordon {node}",
         drained_within=timeout,
@@ -66,6 +67,7 @@ def test_a_rebooted_worker_comes_back_ready_and_stays_so(
     reboot = WorkerReboot(
         drill_context,
         record,
+        node="second agent",  # or a name, such as "rke-platform03"
         reboot="systemctl reboot",
         ready_within=cluster.limits.reboot,
         settled_within=cluster.limits.reboot_residue,

@@ -18,6 +18,7 @@ from rke2_acceptance.cluster.queries.findings import (
     combine_findings,
     reword,
 )
+from rke2_acceptance.cluster.queries.requests import SEE_CONSOLE
 from rke2_acceptance.cluster.queries.results import Unknown, format_exit_status, format_request
 from rke2_acceptance.common.findings.repairs import Effect
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
@@ -105,11 +106,7 @@ def build_inconclusive_error(
     host, command = output.request.host, output.request.command
     detail = f"{format_request(output.request)} exited with {format_exit_status(output)}"
     label = hint if isinstance(hint, Fix) else Diagnose()
-    return InconclusiveError(
-        Finding(
-            observed,
-            where=host,
-            details=[detail],
-            hint=reword(label, f"on {host}: {hint or command}"),
-        )
-    )
+    advice = reword(label, f"on {host}: {hint or command}")
+    if output.request.is_private and not hint:
+        advice = SEE_CONSOLE
+    return InconclusiveError(Finding(observed, where=host, details=[detail], hint=advice))

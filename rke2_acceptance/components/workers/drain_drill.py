@@ -46,6 +46,7 @@ from rke2_acceptance.components.workers.drain import (
     require_all_replicas_ready,
 )
 from rke2_acceptance.components.workers.worker_drill import (
+    POSITIONS,
     UNSCHEDULABLE_TAINT,
     WorkerDrill,
     check_node_cordoned,
@@ -104,6 +105,7 @@ class WorkerDrain(WorkerDrill):
     must be Ready.
 
     Args:
+        node: The agent to drain, by its name or as `"first agent"` or `"second agent"`.
         drain: Returns the command that drains the named node. It runs on the first API server.
         uncordon: Returns the command that undoes that. The undo timer runs it too.
         drained_within: The time that the drain and the removal of the evicted pods get.
@@ -111,7 +113,6 @@ class WorkerDrain(WorkerDrill):
         undo_after: When the node is uncordoned anyway, in case this run dies.
     """
 
-    worker_index = 0
     # An aborted drain is stopped at once, so that it evicts no more pods.
     step_timeout: ClassVar[float | None] = 0.0
 
@@ -120,13 +121,14 @@ class WorkerDrain(WorkerDrill):
         context: DrillContext,
         record: Callable[[str, Any], None],
         *,
+        node: Node | str,
         drain: Callable[[str], str],
         uncordon: Callable[[str], str],
         drained_within: float,
         replicas_within: float,
         undo_after: float,
     ) -> None:
-        super().__init__(context, record)
+        super().__init__(context, record, node)
         self._drain, self._uncordon, self._undo_after = drain, uncordon, undo_after
         self._drained_within, self._replicas_within = drained_within, replicas_within
         cluster, client = context.cluster, context.client
@@ -203,7 +205,11 @@ class WorkerDrain(WorkerDrill):
             if taints := check_node_schedulable(registered[self.target.name], self.target):
                 refuse_if(
                     f"{Finding(taints[0]).observed}, so its pods may not fit on other nodes",
-                    Fix("list an agent without taints first in the inventory"),
+                    Fix(
+                        "list an agent without taints first in the inventory"
+                        if self.chosen == POSITIONS[0]
+                        else "set `node=` in the gate's test to an agent without taints"
+                    ),
                 )
             return ()
         return check_all(

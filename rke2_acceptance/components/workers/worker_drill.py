@@ -5,6 +5,7 @@ from __future__ import annotations
 from abc import abstractmethod
 from typing import TYPE_CHECKING, Any, ClassVar, Final
 
+from rke2_acceptance.cluster.inventory.drill_targets import find_reason_not_to_reboot
 from rke2_acceptance.cluster.inventory.parts import Part
 from rke2_acceptance.cluster.queries.findings import (
     Finding,
@@ -16,6 +17,8 @@ from rke2_acceptance.cluster.queries.findings import (
 from rke2_acceptance.cluster.queries.host.units import Units
 from rke2_acceptance.cluster.queries.kube.nodes import Nodes
 from rke2_acceptance.cluster.queries.kube.pods import Pods
+from rke2_acceptance.common.findings.repairs import Effect
+from rke2_acceptance.common.messages.text import join_abbreviated
 from rke2_acceptance.components.control_plane.health import check_control_plane_health
 from rke2_acceptance.components.nodes.readiness import (
     NodeHeartbeat,
@@ -42,6 +45,20 @@ if TYPE_CHECKING:
     from rke2_acceptance.drills.context import DrillContext
 
 UNSCHEDULABLE_TAINT: Final = "node.kubernetes.io/unschedulable"
+POSITIONS: Final = ("first agent", "second agent")
+"""How a test chooses among a drill's candidates without a name, which would suit one cluster."""
+
+
+class UnsuitableTargetError(DrillRefusedError):
+    """The test names a node that its drill must not disrupt. The inventory alone shows that."""
+
+    def __init__(self, reason: str, candidates: Sequence[Node]) -> None:
+        names = join_abbreviated([node.name for node in candidates])
+        repair = f"set `node=` in the gate's test to one of {names}"
+        super().__init__(
+            Finding(f"the drill is refused: {reason}", hint=Fix(repair, Effect.HARMLESS))
+        )
+        self.reason = f"{reason}; {repair}"
 
 
 def check_node_cordoned(registered_node: RegisteredNode | None, node: Node) -> Findings:
@@ -72,20 +89,34 @@ class WorkerDrill(Drill):
 
     Attributes:
         record: A function that adds a fact to the gate's record.
-        worker_index: The target's zero-based index among the candidates. If there are fewer
-            candidates, the last one is used.
+        chosen: The target's name, or one of `POSITIONS`. The only candidate is also the second.
     """
 
-    worker_index: ClassVar[int]
     recovered_message: ClassVar[str] = "the control plane and every node are healthy"
     health_parts: ClassVar[tuple[Part, ...]] = (*Drill.health_parts, Part.CILIUM)
 
-    def __init__(self, context: DrillContext, record: Callable[[str, Any], None]) -> None:
+    def __init__(
+        self, context: DrillContext, record: Callable[[str, Any], None], node: Node | str
+    ) -> None:
         super().__init__(context)
         cluster, client = context.cluster, context.client
         self.record, self._limits = record, cluster.limits
         self.nodes, self.pods = Nodes(cluster, client), Pods(cluster, client)
         self.heartbeats, self.units = NodeHeartbeat(cluster, client), Units(cluster, client)
+        self.chosen = str(getattr(node, "name", node))
+        if self.chosen not in POSITIONS:
+            self._require_named_candidate()
+
+    def _require_named_candidate(self) -> None:
+        """Refuse the drill unless the node that the test names is one of its candidates."""
+        cluster, name, candidates = self.context.cluster, self.chosen, self.list_candidates()
+        agent = next((node for node in cluster.workers if node.name == name), None)
+        if agent is None:
+            raise UnsuitableTargetError(f"the inventory has no agent named {name}", candidates)
+        if agent not in candidates:
+            pool = f"{name} has its own `label`, and the drills leave such pools alone"
+            reason = None if agent.label else find_reason_not_to_reboot(agent, cluster)
+            raise UnsuitableTargetError(reason or pool, candidates)
 
     @abstractmethod
     def list_candidates(self) -> Sequence[Node]:
@@ -95,7 +126,9 @@ class WorkerDrill(Drill):
     def target(self) -> Node:
         """Return the worker to disrupt."""
         workers = self.list_candidates()
-        return workers[min(self.worker_index, len(workers) - 1)]
+        if self.chosen in POSITIONS:
+            return workers[min(POSITIONS.index(self.chosen), len(workers) - 1)]
+        return self.context.cluster.node(self.chosen)
 
     @property
     def other_nodes(self) -> Sequence[Node]:

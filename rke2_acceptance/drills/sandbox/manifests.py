@@ -155,12 +155,12 @@ def _restrict_pod(
         container.setdefault("volumeMounts", []).append({"name": name, "mountPath": path})
 
 
-def build_volume_claim(namespace: str, name: str, ceph: Ceph, run: str) -> Manifest:
-    """Return the manifest of a 1 GiB claim, as in the runbook, for the Ceph StorageClass."""
+def build_volume_claim(namespace: str, name: str, size: str, ceph: Ceph, run: str) -> Manifest:
+    """Return the manifest of a claim of this size for the Ceph StorageClass."""
     spec = {
         "accessModes": ["ReadWriteOnce"],
         "storageClassName": ceph.storage_class,
-        "resources": {"requests": {"storage": "1Gi"}},
+        "resources": {"requests": {"storage": size}},
     }
     path = f"/api/v1/namespaces/{namespace}/persistentvolumeclaims"
     return _build_manifest(

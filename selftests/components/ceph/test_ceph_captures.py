@@ -17,9 +17,12 @@ from rke2_acceptance.components.ceph.network.hops import (
 from rke2_acceptance.components.ceph.network.routes import NoRoute, Route, parse_route_lookup
 from rke2_acceptance.components.ceph.network.tcp_probe import parse_bash_probe, parse_nc_probe
 from rke2_acceptance.components.nodes.network import read_ping_result
+from rke2_acceptance.procedures.gates import get_gate
+from rke2_acceptance.session.batch import list_gate_requests
 from selftests.components.capture_client import CaptureClient, build_command_result
 from selftests.components.captured import Captured, find_captures, load_captures
 from selftests.components.world import wetopi
+from tests.f import test_1_network
 
 FILE = "ceph-way.out"
 CLUSTER = wetopi()
@@ -66,11 +69,12 @@ def test_icmp_annotations():
 def test_a_trace_with_many_probes_silences_the_next():
     repeated = find_capture("traceroute -n -w", "asked again at once, 16 probes at a time")
     assert [hop.addresses for hop in parse_traceroute(repeated.stdout)][1:] == [(), (), ()]
-    (request, *_) = Traceroutes(CLUSTER, CaptureClient({})).to_monitors.definition.first_requests(
-        CLUSTER
+    assert any(
+        getattr(request, "command", "") == "traceroute -n -N 3 -w 2 -q 3 -m 4 192.168.96.10"
+        for request in list_gate_requests(
+            get_gate(test_1_network.test_only_the_gateway_is_between.rke2_gate), None, CLUSTER
+        )
     )
-    assert isinstance(request, HostCommand)
-    assert request.command == "traceroute -n -N 3 -w 2 -q 3 -m 4 192.168.96.10"
 
 
 @pytest.mark.parametrize("note", ["no route", "unreachable", "black hole"])
@@ -179,11 +183,12 @@ def test_an_unusable_traceroute_falls_back_to_tracepath(unusable):
     client = CaptureClient(
         {"traceroute": unusable, "tracepath": find_capture("tracepath", "all is well")}
     )
-    traces = Traceroutes(CLUSTER, client).to_monitors()
+    traces = Traceroutes(CLUSTER, client).to_monitors("traceroute -n {monitor}")
     assert {trace.tool for trace in traces} == {"tracepath"}
     assert all(isinstance(trace.hops, tuple) and len(trace.hops) == 2 for trace in traces)
 
 
 def test_a_traceroute_that_finds_no_route_does_not_fall_back():
     client = CaptureClient({"traceroute": find_capture("traceroute", "no route")})
-    assert {trace.tool for trace in Traceroutes(CLUSTER, client).to_monitors()} == {"traceroute"}
+    traces = Traceroutes(CLUSTER, client).to_monitors("traceroute -n {monitor}")
+    assert {trace.tool for trace in traces} == {"traceroute"}

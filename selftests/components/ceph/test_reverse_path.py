@@ -12,6 +12,7 @@ from selftests.components.captured import Captured, find_captures
 from selftests.components.world import Reply, World, wetopi
 
 NETSTAT = "TcpExt: SyncookiesSent IPReversePathFilter\nTcpExt: 0 {}\n"
+COMMAND = "ping -n -c 3 -W 2 {monitor}"
 COUNTER = "cat /proc/net/netstat"
 PING = (
     "PING 192.168.96.10 (192.168.96.10) 56(84) bytes of data.\n\n"
@@ -25,27 +26,28 @@ def test_the_counter_is_read_around_the_checked_pings():
     gateway = world.cluster.gateway
     assert gateway is not None
     world.say(gateway.name, COUNTER, *(Reply(NETSTAT.format(n)) for n in (5, 7, 7)))
-    for request in Pings.to_monitors.first_requests(world.cluster):
+    for request in Pings.to_monitors.first_requests(world.cluster, COMMAND):
         lost, good = Reply(PING.format(0, 100), rc=1), Reply(PING.format(3, 0))
         world.say(request.host, request.command, lost, good)
     rp_filter, pings = ReversePathFilter(world.cluster, world), Pings(world.cluster, world)
     # This is the phase's batch, in which the order of the commands is not defined.
     world.send(
         [
-            *ReversePathFilter.drops.first_requests(world.cluster),
-            *Pings.to_monitors.first_requests(world.cluster),
+            *ReversePathFilter.drops.first_requests(world.cluster, COMMAND),
+            *Pings.to_monitors.first_requests(world.cluster, COMMAND),
         ]
     )
     sent_before = len(world.sent)
-    drops = rp_filter.drops()
+    drops = rp_filter.drops(COMMAND)
     sent = [getattr(sent_request, "command", "") for sent_request in world.sent[sent_before:]]
     assert sent[0] == sent[-1] == COUNTER
     assert sorted(sent[1:-1]) == sorted(
-        sent_request.command for sent_request in Pings.to_monitors.first_requests(world.cluster)
+        sent_request.command
+        for sent_request in Pings.to_monitors.first_requests(world.cluster, COMMAND)
     )
     assert (drops.before, drops.after) == (7, 7)
     sent_before = len(world.sent)
-    assert pings.to_monitors() == drops.pings
+    assert pings.to_monitors(COMMAND) == drops.pings
     assert len(world.sent) == sent_before
     assert [
         probe.ping.received for probe in drops.pings if not isinstance(probe.ping, Unknown)
@@ -79,12 +81,11 @@ class CountingClient(CaptureClient):
     ("values", "idle_drops"), [((7, 7), None), ((7, 10, 10), 0), ((7, 10, 14), 4)]
 )
 def test_idle_drops_are_measured_only_if_the_counter_grew(values, idle_drops):
-    client = CountingClient(5, *values)  # the batch reads the first value
-    drops = ReversePathFilter(CLUSTER, client).drops()
+    client = CountingClient(*values)
+    drops = ReversePathFilter(CLUSTER, client).drops(COMMAND)
     assert (drops.before, drops.after, drops.idle_drops) == (*values[:2], idle_drops)
     assert all(not isinstance(echo.ping, str) for echo in drops.pings)
-    sent = [request.command for request in client.asked if isinstance(request, HostCommand)]
-    commands = sent[1:]
+    commands = [request.command for request in client.asked if isinstance(request, HostCommand)]
     assert commands[0].startswith("cat")
     assert [command.split()[0] for command in commands[1:7]] == ["ping"] * 6
     assert commands[7].startswith("cat")

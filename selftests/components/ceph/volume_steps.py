@@ -9,7 +9,7 @@ def get_limits(lifecycle):
 
 def provision_claim(lifecycle):
     name, within = "ceph-rbd-test", get_limits(lifecycle).pvc_bound
-    return lifecycle.provision(claim_name=name, pod_name=name, within=within)
+    return lifecycle.provision(claim_name=name, size="1Gi", pod_name=name, within=within)
 
 
 def write_marker(lifecycle):

@@ -5,6 +5,7 @@ from unittest.mock import Mock
 
 import pytest
 
+from rke2_acceptance.cluster.inventory.cluster import Label
 from rke2_acceptance.cluster.inventory.parts import Part
 from rke2_acceptance.cluster.queries.commands import UNIT_KUBECTL
 from rke2_acceptance.common.findings.verdicts import CheckFailedError, InconclusiveError
@@ -536,3 +537,40 @@ class TestPodOfAnOperator:
         hosts.relay["spec"]["restartPolicy"] = "Never"
         drill = hosts.build_drill(build_drain)
         assert_not_started(hosts, drill, InconclusiveError, "db may not replace")
+
+
+@pytest.mark.parametrize("build", [build_drain, build_reboot])
+@pytest.mark.parametrize(
+    ("node", "changes", "reason"),
+    [
+        ("rke-platform3", {}, "the inventory has no agent named rke-platform3"),
+        ("rke-cp02", {}, "the inventory has no agent named rke-cp02"),
+        (2, {}, "the inventory has no agent named 2"),
+        (THIRD, {"label": Label("pool", "gpu")}, f"{THIRD} has its own `label`"),
+    ],
+)
+def test_a_test_may_name_only_a_worker_of_the_platform(hosts, build, node, changes, reason):
+    nodes = [replace(n, **changes) if n.name == THIRD else n for n in hosts.cluster.nodes]
+    context = Mock(cluster=replace(hosts.cluster, nodes=tuple(nodes)))
+    with pytest.raises(DrillRefusedError, match=reason) as raised:
+        build(context, Mock(), node)
+    assert f"set `node=` in the gate's test to one of {DRAINED}" in str(raised.value)
+    assert not context.method_calls
+
+
+def test_a_named_worker_is_not_rebooted_if_the_suite_depends_on_it(hosts):
+    cluster = hosts.cluster
+    first, *others = cluster.nodes
+    behind_third = replace(first, login=replace(first.login, via=THIRD))
+    context = Mock(cluster=replace(cluster, nodes=(behind_third, *others)))
+    with pytest.raises(DrillRefusedError, match=f"reaches other nodes through {THIRD}"):
+        build_reboot(context, Mock(), THIRD)
+    assert build_drain(context, Mock(), THIRD).target.name == THIRD
+
+
+def test_a_named_worker_keeps_the_guards_and_the_undo(hosts):
+    drill = build_drain(hosts.build_context(), Mock(), hosts.cluster.node(THIRD))
+    assert drill.undo().command.startswith(f"{UNIT_KUBECTL} uncordon {THIRD}")
+    assert [node.name for node, _ in drill.list_disruptions()] == [THIRD]
+    hosts.cordon(THIRD)
+    assert_not_started(hosts, drill, DrillRefusedError, f"{THIRD} is cordoned")

@@ -44,5 +44,8 @@ def test_the_return_route_is_blamed_only_if_the_gateway_gets_a_reply(shared_lab,
     shared_lab.reset()
     shared_lab.apply({"faults": [fault]})
     pings = Pings(shared_lab.cluster, shared_lab.client)
-    findings = check_monitors_reply_to_ping(pings.to_monitors.refresh(), shared_lab.cluster)
-    assert ("lacks the return route" in explain_lost_pings(findings, pings)[0]) is is_blamed
+    results = pings.to_monitors.refresh("ping -n -c 3 -W 2 {monitor}")
+    findings = check_monitors_reply_to_ping(results, shared_lab.cluster)
+    assert (
+        "lacks the return route" in explain_lost_pings(findings, results, pings)[0]
+    ) is is_blamed

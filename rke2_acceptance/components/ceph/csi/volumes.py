@@ -75,6 +75,11 @@ class Volume(NamedTuple):
         return self.reclaim_policy == "Retain"
 
     @property
+    def has_other_driver(self) -> bool:
+        """Return whether the driver is not RBD's, whose name F2.class may expect with a prefix."""
+        return not self.driver.endswith(RBD_DRIVER)
+
+    @property
     def lacks_image_name(self) -> bool:
         """Return whether the driver did not record the name of the volume's RBD image."""
         return not self.image
@@ -178,7 +183,7 @@ def require_provisioned_volume(volume: Volume | None, claim: Claim, cluster: Clu
         raise InconclusiveError(
             Finding(f"the claim's volume {excerpt(claim.volume)} does not exist")
         )
-    if volume.claim_uid != claim.uid or volume.driver != RBD_DRIVER or volume.lacks_image_name:
+    if volume.claim_uid != claim.uid or volume.has_other_driver or volume.lacks_image_name:
         attributes = {
             "name": volume.name,
             "driver": volume.driver,

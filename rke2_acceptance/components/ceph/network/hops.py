@@ -21,6 +21,11 @@ from rke2_acceptance.cluster.queries.results import (
 )
 from rke2_acceptance.common.messages.text import join_abbreviated
 from rke2_acceptance.components.ceph.inventory_keys import list_node_monitor_pairs, require_ceph
+from rke2_acceptance.components.ceph.network.probe_command import (
+    TOOL_MISSING_STATUSES,
+    build_probe,
+    may_fall_back,
+)
 from rke2_acceptance.components.ceph.network.routes import HostRoutes, Interface, NoRoute
 from rke2_acceptance.components.ceph.network.tcp_probe import TcpProbes
 from rke2_acceptance.components.ceph.problems import (
@@ -88,9 +93,10 @@ class Traceroutes(Observer):
     """Route traces from the nodes to the Ceph monitors."""
 
     @query
-    def to_monitors(self) -> Query[tuple[Trace, ...]]:
-        """Return the hops from each node to each monitor."""
-        traces = yield [self._trace(*pair) for pair in list_node_monitor_pairs(self.cluster)]
+    def to_monitors(self, command: str) -> Query[tuple[Trace, ...]]:
+        """Run a traceroute command on each node for each `{monitor}`, and return the hops."""
+        pairs = list_node_monitor_pairs(self.cluster)
+        traces = yield [self._trace(command, *pair) for pair in pairs]
         return tuple((yield [self._probe_if_silent(trace) for trace in traces]))
 
     def _probe_if_silent(self, trace: Trace) -> Query[Trace]:
@@ -102,13 +108,10 @@ class Traceroutes(Observer):
         probes = yield [probe_port(trace.node, trace.monitor, port) for port in ports]
         return trace._replace(is_port_open=any(probe.result is TcpResult.OPEN for probe in probes))
 
-    def _trace(self, node: str, monitor: IPv4Address) -> Query[Trace]:
+    def _trace(self, command: str, node: str, monitor: IPv4Address) -> Query[Trace]:
         """Trace the route from a node to a monitor with traceroute, or else with tracepath."""
         timeout = self.cluster.limits.ping + self.cluster.limits.command
-        # Two hops are expected, and a maximum of four shows any extra ones. A silent hop costs 2 s
-        # (3 s with tracepath). Only three probes are sent at a time: Linux replies to a burst of
-        # six and then to one per second, so more probes would leave the next trace without replies.
-        result = yield HostCommand(node, f"traceroute -n -N 3 -w 2 -q 3 -m 4 {monitor}", timeout)
+        result = yield build_probe(node, command, timeout, monitor=monitor)
         if not self.or_placeholder(lambda: _is_tool_unusable(result), placeholder=True):
             return Trace(
                 node,
@@ -127,9 +130,10 @@ class Traceroutes(Observer):
 
 def _is_tool_unusable(result: Result) -> bool:
     """Return whether the tracing command is missing, incompatible or restricted to root."""
-    return isinstance(result, CommandResult) and (
-        result.rc in {126, 127}
-        or (result.rc != 0 and bool(_UNUSABLE_TRACEROUTE.search(result.stderr_text)))
+    if not (isinstance(result, CommandResult) and may_fall_back(result, "traceroute")):
+        return False
+    return result.rc in TOOL_MISSING_STATUSES or (
+        result.rc != 0 and bool(_UNUSABLE_TRACEROUTE.search(result.stderr_text))
     )
 
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+from dataclasses import replace
 from functools import partial
 from math import ceil
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
@@ -17,7 +18,7 @@ from rke2_acceptance.cluster.queries.findings import (
 )
 from rke2_acceptance.cluster.queries.identities import identify
 from rke2_acceptance.cluster.queries.query import Observer, Query, Uncached, query
-from rke2_acceptance.cluster.queries.requests import HostCommand, Result
+from rke2_acceptance.cluster.queries.requests import SEE_CONSOLE, HostCommand, Result
 from rke2_acceptance.cluster.queries.results import (
     ParseError,
     Unknown,
@@ -29,12 +30,14 @@ from rke2_acceptance.cluster.queries.results import (
 )
 from rke2_acceptance.common.findings.causes import Cause
 from rke2_acceptance.common.findings.repairs import Effect
+from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.components.ceph.inventory_keys import (
     list_node_monitor_pairs,
     require_ceph,
     require_gateway,
     require_inventory_key,
 )
+from rke2_acceptance.components.ceph.network.probe_command import build_command_error, build_probe
 from rke2_acceptance.components.ceph.problems import (
     Problems,
     build_inconclusive_error,
@@ -48,10 +51,12 @@ if TYPE_CHECKING:
 
     from rke2_acceptance.cluster.inventory.cluster import Cluster
 
-MAX_PAYLOAD_BYTES: Final = 1472
-"""The ping payload that makes a 1500-byte packet, with 20 bytes of IPv4 and 8 of ICMP header."""
+HEADER_BYTES: Final = 28
+"""What a packet has besides ping's payload: 20 bytes of IPv4 header and 8 of ICMP header."""
 
-_PING_COUNT: Final = 3
+_USUAL_COUNT: Final = 3
+"""The number of pings that `limits.ping` allows for."""
+_COUNT_OPTION: Final = re.compile(r"\s-[46A-Za-z]*c\s*([1-9]\d{0,5})\b")
 _FRAGMENTATION_NEEDED: Final = re.compile(
     r"message too long|frag(?:mentation)? needed", re.IGNORECASE
 )
@@ -63,11 +68,12 @@ _DROP_COUNTER: Final = "IPReversePathFilter"
 
 
 class MonitorPing(NamedTuple):
-    """The result of pinging one monitor from one node."""
+    """The result of pinging one monitor from one node, and the number of pings to be sent."""
 
     node: str
     monitor: str
     ping: PingResult | Unknown
+    ping_count: int = _USUAL_COUNT
 
 
 class MtuProbe(NamedTuple):
@@ -77,46 +83,66 @@ class MtuProbe(NamedTuple):
     monitor: str
     at_mtu: PingResult | Unknown
     above_mtu: PingResult | Unknown
+    mtu: int
+    ping_count: int = _USUAL_COUNT
 
 
 class Pings(Observer):
     """Pings from the nodes to the Ceph monitors."""
 
     @query
-    def to_monitors(self) -> Query[tuple[MonitorPing, ...]]:
-        """Send three pings from each node to each monitor, and return the results."""
-        return tuple((yield [self._ping(*pair) for pair in list_node_monitor_pairs(self.cluster)]))
+    def to_monitors(self, command: str) -> Query[tuple[MonitorPing, ...]]:
+        """Run a ping command on each node for each `{monitor}`, and return the results."""
+        pairs = list_node_monitor_pairs(self.cluster)
+        return tuple((yield [self._ping(command, *pair) for pair in pairs]))
 
     @query
-    def mtu_probes(self) -> Query[tuple[MtuProbe, ...]]:
-        """Ping each monitor from each node with unfragmentable 1500- and 1501-byte packets."""
+    def mtu_probes(self, command: str, size: int) -> Query[tuple[MtuProbe, ...]]:
+        """Do the same with the `{size}` that must just fit, and with one byte more."""
         pings = yield [
-            [
-                self._ping(*pair, f"-M do -s {size} ")
-                for size in (MAX_PAYLOAD_BYTES, MAX_PAYLOAD_BYTES + 1)
-            ]
+            [self._ping(command, *pair, size=size + excess) for excess in (0, 1)]
             for pair in list_node_monitor_pairs(self.cluster)
         ]
         return tuple(
-            MtuProbe(at_mtu.node, at_mtu.monitor, at_mtu.ping, above_mtu.ping)
-            for at_mtu, above_mtu in pings
+            MtuProbe(node, monitor, at_mtu, above_mtu.ping, size + HEADER_BYTES, count)
+            for (node, monitor, at_mtu, count), above_mtu in pings
         )
 
     @query
-    def from_gateway(self, monitor: str) -> Query[MonitorPing]:
+    def from_gateway(self, monitor: str) -> Query[PingResult | Unknown]:
         """Ping a monitor from the gateway, which needs neither forwarding nor a return route."""
-        return self._ping(require_gateway(self.cluster).name, monitor)
+        gateway, command = require_gateway(self.cluster).name, f"ping -n -c 3 -W 2 {monitor}"
+        request = HostCommand(gateway, command, self.cluster.limits.ping)
+        result = yield request
+        return value_or_unknown(lambda: _read_ping(result, request, monitor))
 
-    def _ping(self, node: str, monitor: IPv4Address | str, options: str = "") -> Query[MonitorPing]:
+    def _ping(
+        self, command: str, node: str, monitor: IPv4Address, **targets: int
+    ) -> Query[MonitorPing]:
         """Ping a Ceph monitor from a node and return the result."""
-        command = f"ping -n -c {_PING_COUNT} -W 2 {options}{monitor}"
-        request = HostCommand(node, command, self.cluster.limits.ping)
-        results = yield {request: request}
-        return MonitorPing(
-            node,
-            str(monitor),
-            value_or_unknown(lambda: read_ping_result(results, request, str(monitor))),
-        )
+        if not (counts := _COUNT_OPTION.findall(command)):
+            raise build_command_error("-c COUNT")
+        count = int(counts[-1])
+        # Each further ping takes a second.
+        timeout = self.cluster.limits.ping + max(0, count - _USUAL_COUNT)
+        request = build_probe(node, command, timeout, monitor=monitor, **targets)
+        result = yield request
+        ping = value_or_unknown(lambda: _read_ping(result, request, str(monitor)))
+        return MonitorPing(node, str(monitor), ping, count)
+
+
+def _read_ping(result: Result, request: HostCommand, monitor: str) -> PingResult:
+    """Return the outcome of a ping, or raise `InconclusiveError`."""
+    ping = read_ping_result({request: result}, request, monitor)
+    if not request.is_private or ping.no_route:
+        return ping
+    if f"--- {monitor} ping statistics" not in ping.output:
+        message = f"the edited command printed no statistics for {monitor}"
+        raise InconclusiveError(Finding(message, hint=SEE_CONSOLE))
+    # A finding may quote this, and the rest of a user's output must not be stored.
+    errors = (_FRAGMENTATION_NEEDED, _MTU, _LOCAL_SEND_ERROR)
+    matches = (match[0] for pattern in errors if (match := pattern.search(ping.output)))
+    return replace(ping, output=", ".join(matches))
 
 
 def check_monitors_reply_to_ping(pings: Sequence[MonitorPing], cluster: Cluster) -> Findings:
@@ -126,17 +152,18 @@ def check_monitors_reply_to_ping(pings: Sequence[MonitorPing], cluster: Cluster)
     )
 
 
-def explain_lost_pings(findings: Findings, pings: Pings) -> Findings:
+def explain_lost_pings(
+    findings: Findings, results: Sequence[MonitorPing], pings: Pings
+) -> Findings:
     """Name the return route in the findings if a monitor answers the gateway but no node."""
     if not findings:
         return findings
-    results = pings.to_monitors()
     silent = {result.monitor for result in results}
-    for _, monitor, ping in results:
+    for _, monitor, ping, _ in results:
         if isinstance(ping, Unknown) or ping.received or ping.no_route:
             silent.discard(monitor)
     for monitor in sorted(silent):
-        ping = pings.from_gateway.refresh(monitor).ping
+        ping = pings.from_gateway.refresh(monitor)
         if not isinstance(ping, Unknown) and ping.received:
             repair = (
                 "If F1.c and F1.d show no fault, ask Ceph's owner to route the nodes' network "
@@ -152,40 +179,40 @@ def explain_lost_pings(findings: Findings, pings: Pings) -> Findings:
 
 
 def check_path_mtu(probes: Sequence[MtuProbe], cluster: Cluster) -> Findings:
-    """Return a finding for each path to a monitor whose MTU is not exactly 1500.
+    """Return a finding for each path to a monitor whose MTU is not exactly the probed one.
 
-    Packets of 1500 bytes must pass unfragmented, and longer ones must be rejected as too long.
+    Packets of that size must pass unfragmented, and longer ones must be rejected as too long.
     """
     hint = Diagnose("if F1.ping passes, check the MTU of VLAN 2 and the gateway's Ceph interface")
     return collect_node_monitor_findings(
-        [(probe.node, probe.monitor, _check_mtu_probe(*probe)) for probe in probes], cluster, hint
+        [(probe.node, probe.monitor, _check_mtu_probe(probe)) for probe in probes], cluster, hint
     )
 
 
 def _check_no_packet_loss(
-    node: str, monitor: str, ping: PingResult | Unknown, *, large: bool = False
+    node: str, monitor: str, ping: PingResult | Unknown, count: int, mtu: int = 0
 ) -> Problems:
-    """Yield a problem unless every ping got a reply. `large` means 1500-byte packets."""
+    """Yield a problem unless every ping got a reply. `mtu` is the size of unfragmentable ones."""
     if isinstance(ping, Unknown):
         yield ping
         return
     description, options = (
-        ("pings of 1500 bytes", f"-M do -s {MAX_PAYLOAD_BYTES} ") if large else ("pings", "")
+        (f"pings of {mtu} bytes", f"-M do -s {mtu - HEADER_BYTES} ") if mtu else ("pings", "")
     )
-    hint = Diagnose(f"on {node}: ping -c {_PING_COUNT} {options}{monitor}")
+    hint = Diagnose(f"on {node}: ping -c {count} {options}{monitor}")
     details = [f"{ping.sent} sent, {ping.received} received, {ping.loss}% loss, rc {ping.rc}"]
-    lost = ping.received < ping.sent or ping.sent != _PING_COUNT
+    lost = ping.received < ping.sent or ping.sent != count
     if ping.no_route:
         yield Finding(f"no route to {monitor}: {ping.no_route}", may_be_effect=True)
-    elif lost and large and _LOCAL_SEND_ERROR.search(ping.output):
+    elif lost and mtu and _LOCAL_SEND_ERROR.search(ping.output):
         yield Unknown(
             Finding(f"cannot send {description}", details=[excerpt(ping.output)], hint=hint)
         )
     elif lost:
-        is_too_long = large and _FRAGMENTATION_NEEDED.search(ping.output)
+        is_too_long = mtu and _FRAGMENTATION_NEEDED.search(ping.output)
         if is_too_long:
-            mtu = _MTU.search(ping.output)
-            mtu_text = f", whose MTU is {mtu['bytes']} bytes" if mtu else ""
+            path_mtu = _MTU.search(ping.output)
+            mtu_text = f", whose MTU is {path_mtu['bytes']} bytes" if path_mtu else ""
             details.append(f"too long for the path{mtu_text}")
             details.append(
                 "a node caches the path MTU for 10 minutes, or until `sudo ip route flush cache`"
@@ -193,7 +220,7 @@ def _check_no_packet_loss(
         message = f"{monitor} replied to {ping.received} of {ping.sent} {description}"
         yield Finding(
             message,
-            expected=f"must be {_PING_COUNT} of {_PING_COUNT}",
+            expected=f"must be {count} of {count}",
             details=details,
             may_be_effect=not is_too_long,
         )
@@ -201,26 +228,24 @@ def _check_no_packet_loss(
         yield Unknown(Finding("ping's output is inconsistent", details=details, hint=hint))
 
 
-def _check_mtu_probe(
-    node: str, monitor: str, at_mtu: PingResult | Unknown, above_mtu: PingResult | Unknown
-) -> Problems:
-    """Yield a problem unless 1500-byte pings pass and 1501-byte pings are rejected."""
-    yield from _check_no_packet_loss(node, monitor, at_mtu, large=True)
-    mtu_passes = not isinstance(at_mtu, Unknown) and at_mtu.received == _PING_COUNT
+def _check_mtu_probe(probe: MtuProbe) -> Problems:
+    """Yield a problem unless pings at the MTU pass, and those one byte longer are rejected."""
+    node, monitor, at_mtu, above_mtu, mtu, count = probe
+    yield from _check_no_packet_loss(node, monitor, at_mtu, count, mtu)
+    mtu_passes = not isinstance(at_mtu, Unknown) and at_mtu.received == count
     if isinstance(above_mtu, Unknown):
         yield above_mtu
     elif above_mtu.received:
         yield Finding(
-            f"packets of 1501 bytes reach {monitor} unfragmented", expected="the MTU must be 1500"
+            f"packets of {mtu + 1} bytes reach {monitor} unfragmented",
+            expected=f"the MTU must be {mtu}",
         )
     elif mtu_passes and not _FRAGMENTATION_NEEDED.search(above_mtu.output):
-        message = f"packets of 1501 bytes to {monitor} are dropped silently, so the MTU is unknown"
-        yield Unknown(
-            Finding(
-                message,
-                hint=Diagnose(f"on {node}: ping -c 3 -M do -s {MAX_PAYLOAD_BYTES + 1} {monitor}"),
-            )
+        message = (
+            f"packets of {mtu + 1} bytes to {monitor} are dropped silently, so the MTU is unknown"
         )
+        command = f"ping -c {count} -M do -s {mtu + 1 - HEADER_BYTES} {monitor}"
+        yield Unknown(Finding(message, hint=Diagnose(f"on {node}: {command}")))
 
 
 class RpFilterSettings(NamedTuple):
@@ -267,7 +292,7 @@ class ReversePathFilter(Observer):
         )
 
     @query
-    def drops(self) -> Query[RpFilterDrops]:
+    def drops(self, ping_command: str) -> Query[RpFilterDrops]:
         """Read the drop counter, ping the monitors from the nodes, and read the counter again.
 
         If F1.ping is also selected, it checks these same pings. If the counter grew, it is then
@@ -276,10 +301,9 @@ class ReversePathFilter(Observer):
         """
         counter = self.command_on(require_gateway(self.cluster).name, "cat /proc/net/netstat")
         # The batched result is ignored, because the order of commands in a batch is not defined.
-        yield counter
         first = yield Uncached(counter)
         before = self.or_placeholder(lambda: _read_drop_count(first), placeholder=0)
-        pings = yield Uncached(self.observer_for(Pings).to_monitors.subquery())
+        pings = yield Uncached(self.observer_for(Pings).to_monitors.subquery(ping_command))
         second = yield Uncached(counter)
         after = self.or_placeholder(lambda: _read_drop_count(second), placeholder=1)
         if after <= before:
@@ -348,7 +372,7 @@ def check_no_rp_filter_drops(
         details = [f"{drops.idle_drops or 0} in an equally long period without pings"]
         losses = [
             f"{monitor} replied to {ping.received} of {ping.sent} pings from {node}"
-            for node, monitor, ping in drops.pings
+            for node, monitor, ping, _ in drops.pings
             if isinstance(ping, PingResult) and ping.received < ping.sent
         ]
         if losses:
@@ -370,7 +394,7 @@ def check_no_rp_filter_drops(
             )
         )
     unanswered_nodes = {
-        node for node, _, ping in drops.pings if isinstance(ping, Unknown) or not ping.received
+        node for node, _, ping, _ in drops.pings if isinstance(ping, Unknown) or not ping.received
     }
     if unanswered_nodes or not drops.pings:
         message = "no ping got a reply, so the pings may not have reached the filter"

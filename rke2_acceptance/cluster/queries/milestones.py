@@ -25,6 +25,9 @@ BEGIN: Final = "begin"
 RUNNING_TEST: Final = "run the drill's test"
 """The step that raises the alarm of a user's drill. Its state is `done` if the alarm has ended."""
 
+LEFT_BEHIND: Final = "left_behind"
+"""That step's field with the changes for which the alarm lasts until the run's next drill."""
+
 ARMING: Final = "arm the undo"
 """The step that sets a drill's undo timer on a node."""
 

@@ -12,6 +12,7 @@ from rke2_acceptance.cluster.queries.milestones import (
     LOCKING,
     RECOVERED,
     RUNNING_TEST,
+    SETTLED,
 )
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.drills.node_return import NODE_OBJECT, RKE2, NodeState
@@ -25,6 +26,7 @@ from rke2_acceptance.procedures.model.declarations import (
 )
 from rke2_acceptance.records.applylog.declarations import DIGEST_FACT, describe_changed_code
 from rke2_acceptance.records.applylog.record import LineKind
+from rke2_acceptance.records.applylog.state import drills as logged_drills
 from rke2_acceptance.records.applylog.state.drills import find_unfinished_drills
 from rke2_acceptance.records.applylog.state.gate_status import list_gate_statuses
 from rke2_acceptance.records.standing.drill_advice import list_undo_steps
@@ -131,6 +133,46 @@ def test_the_alarm_blocks_every_other_drill_without_a_latch_on_the_host(story, o
     manager.require_no_latch("shop.1[agent-1]")
     with pytest.raises(NotRunError, match=r"BLOCKED: the drill shop.1\[agent-1\] has started"):
         manager.require_no_latch(other)
+
+
+def leave_cordon(story):
+    record = build_record("shop.1", "PASS", title="It fails over.")
+    start(story).add(LineKind.GATE, identity=IDENTITY, **record.to_fields())
+    fields = {"step": RUNNING_TEST, "state": "done", "left_behind": ["agent-1 cordoned"]}
+    return story.add(LineKind.STEP, gate="shop.1", **fields)
+
+
+def test_a_first_half_keeps_its_alarm_until_the_next_drill_of_its_run_raises_one(story):
+    (undo,) = leave_cordon(story).log.open_undos
+    assert undo.summary.startswith("shop.1 has left agent-1 cordoned")
+    story.add(LineKind.STEP, gate="shop.2", step=RUNNING_TEST, state="sending")
+    assert list_undos(story) == ["shop.2.undo"]
+    assert is_satisfied(story.add(LineKind.LATCH, state="cleared", whole=True))
+
+
+def test_a_first_half_is_due_again_after_a_person_has_undone_it(story):
+    assert is_satisfied(leave_cordon(story))
+    assert not is_satisfied(story.add(LineKind.LATCH, state="cleared", whole=True))
+    assert list_undos(story) == []
+
+
+def test_a_first_half_admits_only_the_drills_of_its_own_run(story):
+    manager = build_manager_with_log(leave_cordon(story))
+    manager.run.ledger.run = "later"
+    with pytest.raises(NotRunError, match=r"BLOCKED: the drill shop\.1 has started"):
+        manager.require_no_latch("shop.2")
+    manager.run.ledger.run = "one"
+    manager._locks = Mock(require_no_latch_or_stop=Mock(return_value=frozenset({"latch"})))
+    manager.require_no_latch("shop.2")
+    manager.locks.require_no_latch_or_stop.assert_called_once_with("shop.1")
+    assert not manager.has_seen_latch
+
+
+def test_a_first_half_counts_as_running_while_its_run_is_alive(story, monkeypatch):
+    leave_cordon(story).add(LineKind.STEP, gate="shop.1", step=SETTLED, state="done")
+    monkeypatch.setattr(logged_drills, "list_live_runs", lambda _folder: ["one"])
+    monkeypatch.setattr(logged_drills, "_read_run_lines", lambda *_: story.lines)
+    assert [drill.gate for drill in logged_drills.find_running_drills(None)] == ["shop.1"]
 
 
 def test_a_failed_undo_of_run_drill_blocks_drills_without_a_latch_on_the_host(story):

@@ -21,7 +21,7 @@ from datetime import datetime
 from pathlib import Path
 
 from rke2_acceptance.cluster.queries import milestones
-from rke2_acceptance.cluster.queries.milestones import INSPECTED_AFTERWARDS, LOCKING
+from rke2_acceptance.cluster.queries.milestones import INSPECTED_AFTERWARDS, LEFT_BEHIND, LOCKING
 from rke2_acceptance.cluster.queries.requests import KUBERNETES
 from rke2_acceptance.common.findings.verdicts import Verdict
 from rke2_acceptance.procedures import gates
@@ -332,7 +332,10 @@ def find_running_drills(folder: Path, current_run: str | None = None) -> list[Ru
     for run in list_live_runs(folder):
         lines = _read_run_lines(folder, run) if run != current_run else []
         finished_gates = set()
+        first_half = None
         for line in lines:
+            if line.fields.get("step") == milestones.RUNNING_TEST:
+                first_half = line.fields.get("gate") if LEFT_BEHIND in line.fields else None
             if line.kind in {LineKind.GATE, LineKind.CHECK}:
                 finished_gates.add(line.fields.get("gate"))
             elif line.fields.get("step") == LOCKING:
@@ -341,7 +344,8 @@ def find_running_drills(folder: Path, current_run: str | None = None) -> list[Ru
         drills += [
             RunningDrill(drill.gate, drill.nodes, drill.operator, run)
             for drill in find_unfinished_drills(lines)
-            if drill.acquired_lock and not drill.recovered and drill.gate not in finished_gates
+            if drill.gate == first_half
+            or (drill.acquired_lock and not drill.recovered and drill.gate not in finished_gates)
         ]
     return drills
 

@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING
 from rke2_acceptance.cluster.queries.findings import Finding, Fix
 from rke2_acceptance.cluster.queries.requests import HostCommand
 from rke2_acceptance.cluster.queries.results import require_executed
+from rke2_acceptance.common.messages.quotes import note_keys
 from rke2_acceptance.drills.run_drill import Drill
 from rke2_acceptance.drills.step import Step
 from rke2_acceptance.drills.undo import Undo
@@ -51,6 +52,7 @@ class CommandDrill(Drill):
 
     def __post_init__(self) -> None:
         super().__init__(self.context)
+        note_keys(self.fault_command, self.undo_command, self.probe)
         self.messages.undone = f"the probe succeeds again on {self.node.name}"
 
     @property

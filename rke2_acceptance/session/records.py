@@ -20,6 +20,7 @@ from rke2_acceptance.cluster.queries.free_text import withhold_free_text
 from rke2_acceptance.common.findings.causes import HAZARDS
 from rke2_acceptance.common.findings.repairs import Effect
 from rke2_acceptance.common.findings.verdicts import Verdict
+from rke2_acceptance.common.messages.quotes import hide_noted
 from rke2_acceptance.common.messages.text import is_abbreviated
 from rke2_acceptance.drills.advice import adapt_advice
 from rke2_acceptance.records.applylog import evidence
@@ -192,8 +193,9 @@ def serialize_finding(
         effects=serialize_hint_effects(finding),
         cause=finding.cause,
         code=str(finding.code),
-        rows=list(finding.details[:MAX_LOGGED_ITEMS]),
-        seen=finding.observed,
+        # Redaction would take a key that stands alone for an id, which it keeps.
+        rows=[hide_noted(redact(row)) for row in finding.details[:MAX_LOGGED_ITEMS]],
+        seen=hide_noted(redact(finding.observed)),
         symptom_of=has_links and list(map(str, finding.symptom_of)),
         shows=has_links and str(finding.shows),
     )

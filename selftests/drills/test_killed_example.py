@@ -32,6 +32,20 @@ def test_out(host):
 def test_back(host):
     assert host.check_output("sudo {KUBECTL} uncordon {NODE}")
 """
+KEY = "Zq7vKx2mWp9rTb4n"
+WITH_KEY = f"""
+import pytest
+from rke2_acceptance.api import CommandDrill, gate, phase, run_drill
+
+phase("key", "Commands with a key")
+
+@pytest.mark.drill
+@gate("key.1")
+def test_key(cluster, drill_context, watch):
+    commands = dict(fault_command="touch /tmp/{KEY}", undo_command="rm -f /tmp/{KEY}")
+    drill = CommandDrill(drill_context, cluster.nodes[0], probe="test ! -e /tmp/{KEY}", **commands)
+    run_drill(drill, watch)
+"""
 BOTH_HALVES = ("--gate=swap.1,swap.2", "--authorize=ada")
 
 
@@ -60,6 +74,25 @@ def test_the_timer_uncordons_the_node_after_sigkill(tmp_path):
         assert repeated.status == 0, repeated.text
         assert runners.undos == []
         assert lab.inside(lab.unhealthy) == []
+
+
+def test_the_timer_has_the_true_undo_although_no_report_has_its_key(tmp_path):
+    with lab_and_runners(tmp_path) as (lab, runners):
+        add_gates(lab, WITH_KEY)
+        kill = Kill("key.1", "the fault is proved: done: rke-cp01")
+        killed = runners.run("--gate=key.1", "--authorize=ada", kill=kill)
+        assert killed.status == -9, killed.text
+        assert lab.type("rke-cp01", f"test -e /tmp/{KEY}") == 0
+        lab.hurry()
+        assert not lab.eventually(lambda: lab.world.hosts["rke-cp01"].files.exists(f"/tmp/{KEY}"))
+
+        lab.release()
+        repeated = runners.run("--gate=key.1", "--authorize=ada")
+        assert repeated.status == 0, repeated.text
+        files = [path for path in runners.reports.rglob("*") if path.is_file()]
+        written = "".join(path.read_text("latin-1") for path in files)
+        assert "rm -f /tmp/[redacted]" in written
+        assert KEY not in written + killed.text + repeated.text
 
 
 def test_a_kill_between_two_drills_leaves_the_alarm_until_both_are_repeated(tmp_path):

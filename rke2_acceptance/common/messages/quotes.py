@@ -3,7 +3,12 @@
 import re
 from typing import Final
 
-from rke2_acceptance.common.messages.random_words import REDACTED_MARKER, hide_random_words
+from rke2_acceptance.common.messages.random_words import (
+    REDACTED_MARKER,
+    hide_noted_words,
+    hide_random_words,
+    note_random_words,
+)
 from rke2_acceptance.common.messages.text import redact_start
 
 _URL: Final = re.compile(
@@ -23,6 +28,7 @@ _KEY_IN_PATH: Final = re.compile(
 )
 
 _noted_urls: set[str] = set()
+_noted_hex: set[str] = set()
 
 
 def mask_quote(text: str) -> str:
@@ -51,7 +57,26 @@ def note_urls(text: str) -> None:
     _noted_urls.update(url[0] for url in _URL.finditer(text))
 
 
-def hide_noted_urls(text: str) -> str:
+def note_keys(*texts: str) -> None:
+    """Have every output hide what may be a key in these texts, which a user has written.
+
+    The texts themselves stay whole, because a host runs them or an acceptance compares them.
+    """
+    for text in texts:
+        note_random_words(text)
+        _noted_hex.update(_LONG_HEX.findall(text))
+        _noted_urls.update(url[0] for url in _URL.finditer(text) if _may_have_key(url))
+
+
+def hide_noted(text: str) -> str:
+    """Return the text without the noted URLs, hexadecimal keys and generated words."""
+    text = _hide_noted_urls(text)
+    if _noted_hex:
+        text = _LONG_HEX.sub(lambda key: REDACTED_MARKER if key[0] in _noted_hex else key[0], text)
+    return hide_noted_words(text)
+
+
+def _hide_noted_urls(text: str) -> str:
     """End each noted URL after its host if it is in quotation marks, or may have a key.
 
     Others stay, because a message may repeat a repository that the suite's advice needs too.

@@ -47,15 +47,21 @@ _REST_OF_DNS_NAME: Final = re.compile(
 _DEVICE_PREFIX: Final = re.compile(r"(?<![\w./-])/dev/(?!shm/)[\w./:-]*+\Z")
 _MAX_DEVICE_LENGTH: Final = 200
 
-_BARE_ID: Final = re.compile(r"[0-9a-f]{32}")
-
+_known_names: set[str] = set()
 _known_words: set[str] = set()
 _noted_words: set[str] = set()
 
 
 def declare_names(names: Iterable[str]) -> None:
     """Keep the words of these names, such as those of nodes, even if they look generated."""
-    _known_words.update(word for name in names for word in _WORD.findall(name))
+    for name in names:
+        _known_names.add(name)
+        _known_words.update(_WORD.findall(name))
+
+
+def is_declared_name(text: str) -> bool:
+    """Return whether the text is known to be a name, such as that of a node."""
+    return text in _known_names
 
 
 def hide_random_words(text: str) -> str:
@@ -77,8 +83,7 @@ def note_random_words(text: str) -> None:
 
 def hide_noted_words(text: str) -> str:
     """Return the text without the noted words. Others, such as fingerprints, are evidence."""
-    # A field that is only the id of a machine or of a unit's start is read back from the log.
-    if not _noted_words or _BARE_ID.fullmatch(text):
+    if not _noted_words:
         return text
 
     def hide(match: re.Match[str], is_random: Callable[[re.Match[str]], bool]) -> str:

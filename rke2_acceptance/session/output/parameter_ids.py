@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Final
 
 import pytest
 
+from rke2_acceptance.common.messages.quotes import hide_noted, note_keys
 from rke2_acceptance.session.arguments import invocation
 from rke2_acceptance.session.marks import get_gate
 from rke2_acceptance.session.state import SUITE_ACTIVE
@@ -37,15 +38,18 @@ def pytest_generate_tests(metafunc: pytest.Metafunc) -> Generator[None]:
         ids = list(call._idlist)
         for name, value in call.params.items():
             text = value.decode("latin-1") if isinstance(value, bytes) else value
-            if not (text and isinstance(text, str) and is_secret_field(name, text)):
+            if not (text and isinstance(text, str)):
                 continue
-            if not _SECRET_OBJECT.fullmatch(f"{name}={text}"):
+            note_keys(text)
+            if is_secret_field(name, text) and not _SECRET_OBJECT.fullmatch(f"{name}={text}"):
                 REDACTOR.add_secret(text)
-                escaped = re.escape(text.encode("unicode_escape").decode("ascii"))
-                ids = [
-                    re.sub(rf"(?<![^-]){escaped}(?![^-])", REDACTED_MARKER, part) for part in ids
-                ]
-        ids = [REDACTOR.redact_text(part) for part in ids]
+            elif hide_noted(text) == text:
+                continue
+            escaped = re.escape(text.encode("unicode_escape").decode("ascii"))
+            ids = [re.sub(rf"(?<![^-]){escaped}(?![^-])", REDACTED_MARKER, part) for part in ids]
+        # An id may also come from `ids=` or from an object.
+        note_keys(*ids)
+        ids = [hide_noted(REDACTOR.redact_text(part)) for part in ids]
         if ids != list(call._idlist):
             # The number comes first, where it cannot be taken for the rest of a secret.
             metafunc._calls[index] = replace(call, _idlist=[str(index), *ids])

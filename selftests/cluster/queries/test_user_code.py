@@ -11,12 +11,15 @@ from rke2_acceptance.cluster.queries.results import excerpt, require_success
 from rke2_acceptance.cluster.queries.user_code import omit_arguments, running_test
 from rke2_acceptance.cluster.transport.errors import build_command_error
 from rke2_acceptance.common.messages.compared_values import hide_long_values
+from rke2_acceptance.common.messages.random_words import declare_names
 from rke2_acceptance.drills.units import build_services_request
 from selftests.components.world import wetopi
 
 KEY = "Tq7vLx2Kd9WmZ4pRb8"
 WORDS = "plum-tree-garden-at-night"
 UUID = "bb3e1d43-dd92-4c14-83ff-d10236ee21b1"
+SHORT = ["USER=ada", "PW=plum", "MODE=prod", "A=1", "B=2"]
+EITHER = "assert ('degraded' == 'healthy' or 'degraded' == 'starting')"
 SETTINGS = f"PW={WORDS}\nMODE=prod"
 
 
@@ -69,7 +72,15 @@ def test_an_error_has_the_program_and_a_masked_reason():
     [
         (f"assert '{WORDS}' == 'plum'", "assert <25 characters> == 'plum'"),
         (f"assert 'a' in \"it's {WORDS}\"", "assert 'a' in <30 characters>"),
-        (f"assert [{{'a': b'{WORDS}'}}] == []", "assert [{'a': <25 bytes>}] == []"),
+        (f"assert [{{1: b'{WORDS}'}}] == []", "assert [{1: <25 bytes>}] == []"),
+        (f"assert [{{'a': b'{WORDS}'}}] == []", "assert <2 strings> == []"),
+        (f"assert 'a' in {SHORT!r}", "assert 'a' in <5 strings>"),
+        (f"assert 'a' in {tuple(SHORT)!r}", "assert 'a' in (<5 strings>)"),
+        (f"assert not {[[word] for word in SHORT]!r}", "assert not <5 strings>"),
+        (f"{SHORT!r}\nassert not {SHORT!r}", "assert not <5 strings>"),
+        (f"got {SHORT!r}\nassert not {SHORT!r}", "got <5 strings>\nassert not <5 strings>"),
+        ("assert ['a', 'b]'] == ['c']", "assert ['a', 'b]'] == ['c']"),
+        (EITHER, EITHER),
         (f"assert {chr(10) * 23!r}", f"assert {chr(10) * 23!r}"),
         (f"PW={WORDS}\n  MODE=prod\nassert not {SETTINGS!r}", "assert not <38 characters>"),
         (
@@ -87,6 +98,12 @@ def test_an_error_has_the_program_and_a_masked_reason():
 )
 def test_a_long_value_becomes_its_length(message, stored):
     assert hide_long_values(message, AssertionError()) == stored
+
+
+def test_a_list_of_nodes_is_shown():
+    names = ["rke-platform01", "rke-platform02"]
+    declare_names(names)
+    assert hide_long_values(f"assert not {names}", AssertionError()) == f"assert not {names}"
 
 
 def test_an_error_keeps_a_missing_key_but_not_what_could_not_be_converted():

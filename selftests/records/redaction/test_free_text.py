@@ -34,6 +34,7 @@ MACHINE_ID = "5c1e7a9b3d2f4e6a8b0c1d3e5f7a9b2c"
 def _nothing_is_noted(monkeypatch):
     monkeypatch.setattr(random_words, "_noted_words", set())
     monkeypatch.setattr(quotes, "_noted_urls", set())
+    monkeypatch.setattr(quotes, "_noted_hex", set())
     monkeypatch.setattr(random_words, "_known_words", set())
 
 

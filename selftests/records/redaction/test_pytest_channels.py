@@ -61,6 +61,10 @@ def test_parameter_names(kube, user, password):
 def test_ids(kube, number):
     assert True
 
+@pytest.mark.parametrize(("bucket", "key"), [("backups", LEARNED[:3] + "TRlWHezwbH5XeIT42qON")])
+def test_generated_parameter(kube, bucket, key):
+    assert True
+
 def test_print(kube, capsys):
     with capsys.disabled():
         print(secrets("uncaptured"))

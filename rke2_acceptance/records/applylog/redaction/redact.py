@@ -18,8 +18,8 @@ from functools import partial
 from hashlib import sha256
 
 from rke2_acceptance.cluster.queries.secrets import is_secret_name
-from rke2_acceptance.common.messages.quotes import hide_noted_urls
-from rke2_acceptance.common.messages.random_words import declare_names, hide_noted_words
+from rke2_acceptance.common.messages.quotes import hide_noted
+from rke2_acceptance.common.messages.random_words import declare_names
 from rke2_acceptance.common.messages.text import register_redactor
 from rke2_acceptance.records.applylog.canonical_json import INTEGER_LIMIT, JSON, MAX_DEPTH
 from rke2_acceptance.records.applylog.redaction.encodings import (
@@ -59,6 +59,8 @@ _KEYWORDS = frozenset(keyword for rule in _RULES for keyword in rule.keywords)
 _MAX_PASSWORD_LENGTH = 256
 """A longer password is a document, such as a service account's key, whose pieces are ordinary."""
 
+_BARE_ID = re.compile(r"[0-9a-f]{32}|[0-9a-f]{64}")
+"""Matches a field that is read back from the log: a digest, or the id of a machine or a start."""
 _ELLIPSIS = re.compile(r"(…|\.{3})")
 
 _MAX_VALUE_DEPTH = MAX_DEPTH - 2
@@ -305,7 +307,8 @@ class Redactor:
 
     def redact_text(self, text: str) -> str:
         """Return the text with its secrets replaced by the redaction marker."""
-        return hide_noted_words(hide_noted_urls(self.redact_recognized(text)))
+        text = self.redact_recognized(text)
+        return text if _BARE_ID.fullmatch(text) else hide_noted(text)
 
     def redact_recognized(self, text: str) -> str:
         """Redact the text, but keep the words of logs and messages that only look generated."""

@@ -10,9 +10,10 @@ from typing import TYPE_CHECKING, Final
 import pytest
 
 from rke2_acceptance.common.messages.quotes import hide_noted, note_keys
+from rke2_acceptance.common.messages.random_words import declare_names
 from rke2_acceptance.session.arguments import invocation
 from rke2_acceptance.session.marks import get_gate
-from rke2_acceptance.session.state import SUITE_ACTIVE
+from rke2_acceptance.session.state import CLUSTER, SUITE_ACTIVE
 
 if TYPE_CHECKING:
     from collections.abc import Generator
@@ -34,6 +35,8 @@ def pytest_generate_tests(metafunc: pytest.Metafunc) -> Generator[None]:
     from rke2_acceptance.records.applylog.redaction.secret_names import REDACTED_MARKER
 
     environment_secrets.register_environment_secrets(os.environ)
+    if cluster := test.config.stash.get(CLUSTER, None):
+        declare_names([cluster.admin_host, *(node.name for node in cluster.nodes)])
     for index, call in enumerate(metafunc._calls):
         ids = list(call._idlist)
         for name, value in call.params.items():

@@ -180,7 +180,7 @@ def test_no_channel_of_pytest_leaks_a_secret(tmp_path, options):
     texts = {"the console": console, **dict(leftovers(tmp_path))}
     # The trace of `--debug` prints a parameter's value apart from its name; the manual says so.
     trace = str(tmp_path / "debug.log")
-    texts[trace] = re.sub(rb"Zq7[ab]\b", b"", texts.get(trace, b""))
+    texts[trace] = re.sub(rb"Zq7[ab]\b|(?<=val: )Zq7TRl", b"", texts.get(trace, b""))
 
     pattern = b"|".join(map(re.escape, [b"Zq7", b"0123456789'", b"\x1b[2J", *forms(LEARNED)]))
     leaks = [

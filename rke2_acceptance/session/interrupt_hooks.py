@@ -96,6 +96,15 @@ def pytest_runtest_teardown(item: pytest.Item) -> Generator[None]:
             item.session.shouldstop = f"interrupted by {signal_handler.received_signal}"
 
 
+@pytest.hookimpl(wrapper=True, tryfirst=True)
+def pytest_sessionfinish(session: pytest.Session) -> Generator[None]:
+    """Defer signals from here on, so that the pages and the console show all that was logged."""
+    if RUN in session.config.stash:
+        signal_handler = session.config.stash[SIGNAL_HANDLER]
+        signal_handler.defer_until_restored("writing the reports, stopping after that")
+    return (yield)
+
+
 def _keep_evidence(item: pytest.Item, *, has_passed: bool) -> None:
     """Add the results that a test or its fixtures have used to the current attempt."""
     run = get_run(item)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from dataclasses import replace
+from itertools import chain
 from typing import TYPE_CHECKING, Final
 
 import pytest
@@ -40,7 +41,9 @@ def format_details(config: pytest.Config) -> Iterator[str]:
 
 def _list_messages(errors: Iterable[BaseException]) -> Iterator[str]:
     """Yield the whole messages of a test's own errors."""
-    for error in errors:
+    # The failures of subtests are the cause of their test's error.
+    groups = (getattr(error.__cause__, "exceptions", [error]) for error in errors)
+    for error in chain.from_iterable(groups):
         # The suite's own errors are on the card, and a subprocess's may have its arguments.
         is_own = type(error).__module__ == "builtins" or isinstance(error, pytest.fail.Exception)
         if is_own and not subprocesses.find_processes(error):

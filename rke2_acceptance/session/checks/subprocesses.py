@@ -60,14 +60,18 @@ def remember_failed_processes() -> Iterator[None]:
 def find_processes(error: BaseException) -> list[Process]:
     """Return the test's failed subprocesses, and those in the error, its causes or their frames."""
     candidates: list[object] = [*_failed_processes]
-    cause: BaseException | None = error
-    while cause is not None and not any(cause is other for other in candidates):
+    pending: list[BaseException | None] = [error]
+    while pending:
+        if (cause := pending.pop()) is None or any(cause is other for other in candidates):
+            continue
         candidates.append(cause)
         for frame, _ in traceback.walk_tb(cause.__traceback__):
             if _get_package(frame) not in {"subprocess", "rke2_acceptance"}:
                 # pytest keeps the parts of a failed assertion in local variables too.
                 candidates += (value for value in frame.f_locals.values() if value is not cause)
-        cause = cause.__cause__ or cause.__context__
+        pending.append(cause.__cause__ or cause.__context__)
+        if isinstance(cause, BaseExceptionGroup):
+            pending += cause.exceptions
     processes = {id(value): value for value in candidates if isinstance(value, _PROCESS_TYPES)}
     return list(processes.values())
 

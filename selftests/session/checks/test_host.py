@@ -135,6 +135,7 @@ def test_verdicts_for_exceptions_and_return_values(folder):
     subtests = (
         "sub = request.getfixturevalue('subtests')\n with sub.test(): no()\n with sub.test(): "
     )
+    each = "sub = request.getfixturevalue('subtests')\n for n in 'abc':\n  "
     folder.decides(
         [
             ("no()", "FAIL", "helpers.py:2", "1 + 1 == 3"),
@@ -144,6 +145,14 @@ def test_verdicts_for_exceptions_and_return_values(folder):
             ("t = threading.Thread(target=no); t.start(); t.join()", "FAIL"),
             (subtests + "{}[1]", "FAIL"),
             (subtests + "pass", "FAIL"),
+            (subtests + "pytest.skip('later')", "FAIL"),
+            (each + "with sub.test(node=n): assert n == 'a'", "FAIL", "node=b: ", "node=c: "),
+            (each + "with sub.test(n): assert n", "PASS"),
+            (each + "with sub.test(n): {}[n]", "UNKNOWN", "a: the test raised KeyError"),
+            (each + "with sub.test(n): pytest.skip('later')", "UNKNOWN", "later"),
+            (each + "with unittest.TestCase().subTest(n): no()", "FAIL", "b: "),
+            ("raise ExceptionGroup('', [catch(no), KeyError()])", "FAIL", "1 + 1 == 3"),
+            ("raise ExceptionGroup('', [KeyError('x')])", "UNKNOWN", "KeyError"),
             ("return False", "UNKNOWN", "assert"),
             ("{}['x']", "UNKNOWN", "KeyError", "test_mine.py:"),
             ("pytest.skip('later')", "UNKNOWN", "later"),
@@ -151,8 +160,27 @@ def test_verdicts_for_exceptions_and_return_values(folder):
             ("request.addfinalizer(no)", "UNKNOWN", "teardown"),
             ("request.getfixturevalue('typo')", "UNKNOWN", "no fixture", "typo"),
         ],
-        "import threading, unittest\nfrom helpers import no",
+        "import threading, unittest\nfrom helpers import no\n"
+        "def catch(function): return pytest.raises(AssertionError, function).value",
     )
+
+
+def test_pytest_sees_a_failed_subtest_as_the_failure_of_its_test(folder):
+    folder.write("""
+        def test_a(cluster, subtests):
+            for node in cluster.nodes[:2]:
+                with subtests.test(node.name): assert not node
+    """)
+    folder.write(
+        """
+        def pytest_runtest_logreport(report):
+            if report.when == "call":
+                with open("calls", "a") as file: print(report.outcome, file=file)
+        """,
+        "conftest.py",
+    )
+    assert folder.run("--lab").status == 1
+    assert (folder.path / "calls").read_text() == "failed\n"
 
 
 def test_a_check_that_does_not_run_is_unknown(folder):

@@ -8,7 +8,7 @@ import sys
 from contextlib import suppress
 
 from rke2_acceptance.common.messages.exhaustion import LostOutput, describe_exhaustion
-from rke2_acceptance.common.workstation.streams import replace_closed_streams
+from rke2_acceptance.common.workstation.streams import replace_closed_streams, write_utf8
 
 _INTERRUPTED_STATUS = 2
 
@@ -17,6 +17,7 @@ def main() -> int:
     """Run the command, and return its exit status even if Ctrl-C arrives during the imports."""
     status = 0
     replace_closed_streams()
+    write_utf8()
     try:
         from rke2_acceptance.cli.dispatch import run_command_line
 

@@ -5,7 +5,7 @@ import sys
 
 import pytest
 
-from selftests.session.suite import ROOT
+from selftests.session.suite import ROOT, environment
 
 pytestmark = pytest.mark.thorough
 
@@ -21,3 +21,10 @@ pytestmark = pytest.mark.thorough
 def test_closed_streams_do_not_change_the_exit_status(tmp_path, arguments, status):
     command = ["sh", "-c", f'"$0" -m {arguments} <&- >&- 2>&-', sys.executable, tmp_path]
     assert subprocess.run(command, cwd=ROOT, check=False).returncode == status
+
+
+def test_the_output_is_utf8_in_an_ascii_locale():
+    variables = environment() | {"LC_ALL": "C", "PYTHONUTF8": "0", "PYTHONCOERCECLOCALE": "0"}
+    script = "from rke2_acceptance.cli import main; main(); print(chr(0x2026))"
+    command = [sys.executable, "-c", script, "--version"]
+    assert subprocess.check_output(command, cwd=ROOT, env=variables).decode().endswith("…\n")

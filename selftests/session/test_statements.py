@@ -6,7 +6,7 @@ from argparse import Namespace
 import pytest
 
 from rke2_acceptance.session.arguments.acceptances import split_acceptances
-from rke2_acceptance.session.arguments.parsing import normalize_name_options
+from rke2_acceptance.session.arguments.parsing import clean_option_text, normalize_name_options
 from rke2_acceptance.session.arguments.statements import mask_statement
 
 
@@ -37,6 +37,12 @@ def test_a_secret_leaves_the_text_and_the_command_line(typed, stored, monkeypatc
 )
 def test_a_reference_is_kept(text):
     assert mask_statement(text) == text
+
+
+def test_a_name_in_another_encoding_is_refused_with_the_reason():
+    assert clean_option_text("Jürgen", "--operator") == "Jürgen"
+    with pytest.raises(pytest.UsageError, match="not valid UTF-8"):
+        clean_option_text("J\udcfcrgen", "--operator")
 
 
 def test_the_reason_of_an_acceptance_or_a_cleared_latch_is_masked_too():

@@ -1,8 +1,9 @@
-"""Lets the suite run although its caller has closed a standard stream.
+"""Lets the suite run whatever its caller has done to the standard streams.
 
 PYTEST_DONT_REWRITE: the command imports this module before pytest starts.
 """
 
+import io
 import os
 import sys
 
@@ -19,3 +20,11 @@ def replace_closed_streams() -> None:
             os.set_inheritable(stream.fileno(), True)
             setattr(sys, name, stream)
             setattr(sys, f"__{name}__", stream)
+
+
+def write_utf8() -> None:
+    """Print UTF-8 in every locale, because others lack characters that the output has."""
+    for stream in (sys.stdout, sys.stderr):
+        if isinstance(stream, io.TextIOWrapper):
+            errors = "backslashreplace" if stream.errors == "strict" else stream.errors
+            stream.reconfigure(encoding="utf-8", errors=errors)

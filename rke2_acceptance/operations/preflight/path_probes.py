@@ -94,7 +94,7 @@ def format_burst(path: Path, address: IpAddress, count: int) -> str:
 @cache
 def _read_script() -> str:
     """Return `bursts.sh` without its comments."""
-    text = files(__package__).joinpath("bursts.sh").read_text()
+    text = files(__package__).joinpath("bursts.sh").read_text("utf-8")
     return re.sub(r"(?m)^ *(#.*)?\n", "", text)
 
 

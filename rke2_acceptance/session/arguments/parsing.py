@@ -35,6 +35,11 @@ def clean_option_text(value: str, option_name: str) -> str:
 
     text = " ".join(value.split())
     prefix = f'{option_name}: "{to_single_line(redact(text))[:80]}"'
+    if any("\udc80" <= character <= "\udcff" for character in text):
+        raise pytest.UsageError(
+            f"{prefix} is not valid UTF-8. Switch your terminal to UTF-8, or set PYTHONUTF8=0 "
+            "and a locale with its encoding."
+        )
     if escape_invisible(text) != text:
         raise pytest.UsageError(f"{prefix} contains invisible characters. Type it again.")
     if redact(text) != text:

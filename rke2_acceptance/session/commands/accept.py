@@ -54,11 +54,12 @@ def record_statements(config: pytest.Config, write: Callable[[Run], list[Card]])
     signals = SignalHandler(write_line)
     config.stash[SIGNAL_HANDLER] = signals
     signals.install()
-    with signals.defer_signals("writing to the log, stopping after it"):
-        run = startup.start_run(config, [], signals)
-        cards = write(run)
-        run.close_log(0)
-        run.close()
+    # What is logged must also reach the page and the console.
+    signals.defer_until_restored("writing the log and the report, stopping after that")
+    run = startup.start_run(config, [], signals)
+    cards = write(run)
+    run.close_log(0)
+    run.close()
     if run.log_error:
         pytest.exit(run.log_error, EXIT_LOG_UNWRITABLE)
     try:

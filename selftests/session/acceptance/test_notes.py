@@ -37,6 +37,19 @@ def test_a_note_stays_text_loses_its_secret_and_is_verified(tmp_path, capsys):
     assert applylog(["verify", f"--reports={tmp_path}"]) == 1
 
 
+@pytest.mark.parametrize(
+    ("arguments", "text"),
+    [(["note", "rolled back"], "NOTED"), (["--gate=0.3", "--attest=0.3=rolled back"], "ATTESTED")],
+)
+def test_a_late_signal_waits_for_the_page_and_the_console(tmp_path, arguments, text):
+    plugin = ("-p", "selftests.session.signal_before_page")
+    result = attest(tmp_path, *arguments, *plugin, "--operator=Ada")
+    assert result.status == 0, result.text
+    assert "SIGINT: writing the" in result.text
+    assert text in result.text
+    assert "rolled back" in (tmp_path / "lab/apply-log.html").read_text()
+
+
 def attest(reports, *arguments):
     return begin(*arguments, "--lab", f"--reports={reports}", is_command=True)()
 

@@ -34,7 +34,7 @@ def hide_long_values(message: str, error: BaseException) -> str:
         shows_values = isinstance(error, AssertionError | ValueError)
         return _hide_literals(_UNITTEST_DIFF.sub("", text)) if shows_values else text
     own_message = "\n".join(lines[:start])
-    for operand, strings in _list_long_collections(lines[start]):
+    for operand, strings in _list_long_collections(own_message):
         if own_message.strip(" \n()") == operand or not all(map(_NAME.fullmatch, strings)):
             own_message = own_message.replace(operand, _format_count(strings))
     # As in `assert "MODE=prod" in output, output`. Only the message's first line is ever shown.

@@ -19,6 +19,7 @@ KEY = "Tq7vLx2Kd9WmZ4pRb8"
 WORDS = "plum-tree-garden-at-night"
 UUID = "bb3e1d43-dd92-4c14-83ff-d10236ee21b1"
 SHORT = ["USER=ada", "PW=plum", "MODE=prod", "A=1", "B=2"]
+PODS = ["shop-frontend", "shop-database"]
 EITHER = "assert ('degraded' == 'healthy' or 'degraded' == 'starting')"
 SETTINGS = f"PW={WORDS}\nMODE=prod"
 
@@ -80,6 +81,8 @@ def test_an_error_has_the_program_and_a_masked_reason():
         (f"{SHORT!r}\nassert not {SHORT!r}", "assert not <5 strings>"),
         (f"got {SHORT!r}\nassert not {SHORT!r}", "got <5 strings>\nassert not <5 strings>"),
         ("assert ['a', 'b]'] == ['c']", "assert ['a', 'b]'] == ['c']"),
+        (f"{SHORT!r}\nassert 5 == 0", "assert 5 == 0"),
+        (f"no {PODS}\nassert not {PODS}", f"no {PODS}\nassert not <2 strings>"),
         (EITHER, EITHER),
         (f"assert {chr(10) * 23!r}", f"assert {chr(10) * 23!r}"),
         (f"PW={WORDS}\n  MODE=prod\nassert not {SETTINGS!r}", "assert not <38 characters>"),

@@ -9,9 +9,11 @@ from typing import TYPE_CHECKING, Final
 
 import pytest
 
+from rke2_acceptance.common.messages.quotes import hide_noted, note_keys
+from rke2_acceptance.common.messages.random_words import declare_names
 from rke2_acceptance.session.arguments import invocation
 from rke2_acceptance.session.marks import get_gate
-from rke2_acceptance.session.state import SUITE_ACTIVE
+from rke2_acceptance.session.state import CLUSTER, SUITE_ACTIVE
 
 if TYPE_CHECKING:
     from collections.abc import Generator
@@ -33,19 +35,24 @@ def pytest_generate_tests(metafunc: pytest.Metafunc) -> Generator[None]:
     from rke2_acceptance.records.applylog.redaction.secret_names import REDACTED_MARKER
 
     environment_secrets.register_environment_secrets(os.environ)
+    if cluster := test.config.stash.get(CLUSTER, None):
+        declare_names([cluster.admin_host, *(node.name for node in cluster.nodes)])
     for index, call in enumerate(metafunc._calls):
         ids = list(call._idlist)
         for name, value in call.params.items():
             text = value.decode("latin-1") if isinstance(value, bytes) else value
-            if not (text and isinstance(text, str) and is_secret_field(name, text)):
+            if not (text and isinstance(text, str)):
                 continue
-            if not _SECRET_OBJECT.fullmatch(f"{name}={text}"):
+            note_keys(text)
+            if is_secret_field(name, text) and not _SECRET_OBJECT.fullmatch(f"{name}={text}"):
                 REDACTOR.add_secret(text)
-                escaped = re.escape(text.encode("unicode_escape").decode("ascii"))
-                ids = [
-                    re.sub(rf"(?<![^-]){escaped}(?![^-])", REDACTED_MARKER, part) for part in ids
-                ]
-        ids = [REDACTOR.redact_text(part) for part in ids]
+            elif hide_noted(text) == text:
+                continue
+            escaped = re.escape(text.encode("unicode_escape").decode("ascii"))
+            ids = [re.sub(rf"(?<![^-]){escaped}(?![^-])", REDACTED_MARKER, part) for part in ids]
+        # An id may also come from `ids=` or from an object.
+        note_keys(*ids)
+        ids = [hide_noted(REDACTOR.redact_text(part)) for part in ids]
         if ids != list(call._idlist):
             # The number comes first, where it cannot be taken for the rest of a secret.
             metafunc._calls[index] = replace(call, _idlist=[str(index), *ids])

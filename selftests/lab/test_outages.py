@@ -141,3 +141,12 @@ async def test_a_server_that_fails_to_start_is_restarted_repeatedly(lab):
     await lab.start(CP[1])
     await lab.wait_until(lambda: lab.world.hosts[CP[1]].units[SERVER].restarts >= 2)
     assert not lab.is_api_ready(CP[1])
+
+
+@live_test()
+async def test_an_early_exit_leaves_the_static_pods_running(lab):
+    host = lab.world.hosts[CP[1]]
+    host.files.add_file(f"{host.data_dir}/server/cred/passwd", b"other", 0o600)
+    await lab.run_checked(CP[1], f"sudo -n systemctl restart --no-block {SERVER}")
+    await lab.wait_until(lambda: host.units[SERVER].restarts >= 2)
+    assert parse_ports(await lab.run_checked(CP[1], PORTS)) == {2379, 2380, 6443}

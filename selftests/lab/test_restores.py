@@ -5,6 +5,7 @@ import asyncio
 import pytest
 
 from rke2_acceptance.lab.components.etcd import membership
+from rke2_acceptance.lab.contents.node_passwords import register_password
 from selftests.lab.live_faults import live_fault_test
 from selftests.lab.live_world import DB, SERVER
 
@@ -72,6 +73,21 @@ async def test_a_restore_brings_back_the_snapshot_and_peers_rejoin(lab):
     assert await has_configmap(lab, THREE, "earlier")
     assert lab.vip_holders() == [ONE]
     await lab.wait_until(lambda: "reset-flag" not in lab.world.hosts[ONE].files.list_directory(DB))
+
+
+@live_fault_test()
+async def test_the_start_after_a_reset_replaces_only_that_server_s_password_secret(lab):
+    def get_uid(name):
+        store = lab.world.get_host_store(lab.world.hosts[ONE])
+        secret = store.peek("Secret", "kube-system", f"{name}.node-password.rke2")
+        return secret["metadata"]["uid"]
+
+    for name in (ONE, TWO):
+        register_password(lab.world, lab.world.hosts[name])
+    before = {name: get_uid(name) for name in (ONE, TWO)}
+    await lab.reset_cluster(await save_snapshot_and_stop(lab))
+    await start_until_ready(lab, ONE)
+    assert [name for name, uid in before.items() if get_uid(name) != uid] == [ONE]
 
 
 @live_fault_test()

@@ -116,3 +116,13 @@ def test_invalid_files_are_rejected_with_etcds_messages(content, message):
 
 VALID_SNAPSHOT = build_snapshot(_world := world_at("c"), _world.etcd[0])
 assert hashlib.sha256(VALID_SNAPSHOT[:-32]).digest() == VALID_SNAPSHOT[-32:]
+
+
+@live_fault_test()
+async def test_a_saved_snapshot_has_an_object_until_it_is_deleted(lab):
+    await lab.run_checked(CP, SAVE)
+    (name,) = lab.world.hosts[CP].files.list_directory(f"{DB}/snapshots")
+    (item,) = lab.world.objects.select("ETCDSnapshotFile")
+    assert item["spec"]["location"] == f"file://{DB}/snapshots/{name}"
+    await lab.run_checked(CP, f"sudo -n /usr/local/bin/rke2 etcd-snapshot delete {name}")
+    assert not lab.world.objects.select("ETCDSnapshotFile")

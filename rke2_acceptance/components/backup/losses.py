@@ -32,7 +32,11 @@ _KEYS_PER_PAGE: Final = 20_000
 _MAX_PAGES: Final = 100
 _END_OF_REGISTRY: Final = "/registry0"
 # These change all the time, and the cluster recreates them.
-_IGNORED: Final = frozenset({"events", "leases", "masterleases", "peerserverleases", "ranges"})
+_IGNORED: Final = frozenset(
+    {"events", "leases", "masterleases", "peerserverleases", "ranges"}
+    # RKE2 records a snapshot only after it has taken it, and lists the files again at its start.
+    | {"etcdsnapshotfiles.k3s.cattle.io"}
+)
 _MAX_NAMES: Final = 8
 
 

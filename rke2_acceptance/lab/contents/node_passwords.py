@@ -26,6 +26,16 @@ def register_password(world: World, host: Host) -> None:
     world.objects.put(build_secret(world, "kube-system", get_password_name(host.name), data))
 
 
+def replace_secret(world: World, host: Host) -> None:
+    """Delete the node's Secret and create it again, as the first start after a reset does."""
+    store, name = world.get_host_store(host), get_password_name(host.name)
+    if store.peek("Secret", "kube-system", name):
+        secret = build_secret(world, "kube-system", name, {"hash": _hash_password(world, host)})
+        secret["metadata"]["uid"] = world.seed.derive_uuid(name, str(world.serial))
+        store.delete("Secret", "kube-system", name)
+        store.put(secret)
+
+
 def is_rejected(world: World, host: Host) -> bool:
     """Return whether the node's Secret has another password than its disk."""
     secret = world.objects.peek("Secret", "kube-system", get_password_name(host.name))

@@ -253,6 +253,7 @@ def test_losses_count_objects_and_name_volumes():
         "persistentvolumes/again": (8, 8),
         "services/specs/a/new": (7, 7),
         "leases/a/new": (7, 7),
+        "k3s.cattle.io/etcdsnapshotfiles/local-new": (7, 7),
     }
     losses = compare_keys(
         {f"/registry/{name}": 5 for name in saved} | {BOOTSTRAP_KEY: 2},

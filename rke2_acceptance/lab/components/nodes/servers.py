@@ -152,7 +152,9 @@ async def _restart_until_started(world: World, host: Host) -> int:
         host.units[SERVER_UNIT] = host.units[SERVER_UNIT].as_stopped()
         return 1
     while not await _start_once(world, host):
-        host.processes -= UNIT_PROCESSES | STATIC_POD_PROCESSES
+        # An exit before the kubelet's start leaves the static pods running.
+        if "kubelet" in host.processes:
+            host.processes -= UNIT_PROCESSES | STATIC_POD_PROCESSES
         unit = replace(host.units[SERVER_UNIT], active="activating")
         _log_systemd_message(
             world, host, f"{SERVER_UNIT}: Main process exited, code=exited, status=1/FAILURE"
@@ -213,6 +215,8 @@ async def _start_once(world: World, host: Host) -> bool:
         host.rke2.api_started_at = world.now(host)
     host.processes |= get_static_pod_processes(world, host)
     log("info", "Kube API server is now running")
+    if host.files.exists(membership.get_reset_flag_path(host)):
+        node_passwords.replace_secret(world, host)
     if world.faults.rejoin_outcomes.get(host.name) is RejoinOutcome.NEVER_READY:
         await timeline.sleep(math.inf)
     await timeline.sleep(delays.server_ready)

@@ -133,6 +133,7 @@ async def run_etcd_snapshot(call: Invocation, arguments: list[str]) -> int:
     for name in names:
         if name in call.files.list_directory(call.host.snapshots_dir):
             call.files.remove(f"{call.host.snapshots_dir}/{name}")
+            call.world.get_host_store(call.host).delete("ETCDSnapshotFile", "", f"local-{name}")
             journal.print_logrus_line(call, "info", f"Snapshot {name} deleted.")
         else:
             journal.print_logrus_line(call, "warning", f"Snapshot {name} not found.")
@@ -176,6 +177,8 @@ def save_snapshot(call: Invocation, name_prefix: str, now: datetime) -> int:
         journal.write_rke2_journal_entry(world, host, "error", text)
         return 0
     host.files.add_file(path, content, 0o600)
+    row = name, f"file://{path}", str(len(content)), format_timestamp(now)
+    world.get_cluster_store(cluster).put(_build_snapshot_file_object(call, *row))
     for other in world.faults.snapshot_name_clash_hosts:
         # This copy from an earlier run differs from the new snapshot only in its content.
         files, machine = world.hosts[other].files, world.hosts[other].machine
@@ -222,7 +225,7 @@ def _print_snapshot_list(call: Invocation, *, as_json: bool) -> None:
         created = format_timestamp(datetime.fromtimestamp(seconds, UTC))
         rows.append((name, f"file://{directory}/{name}", str(files[name].length), created))
     if as_json:
-        items = [_build_snapshot_file_object(call.host.name, *row) for row in rows[1:]]
+        items = [_build_snapshot_file_object(call, *row) for row in rows[1:]]
         document = {"kind": "List", "apiVersion": "v1", "metadata": {}, "items": items}
         call.print_lines(json.dumps(document, indent=4))
     else:
@@ -230,14 +233,22 @@ def _print_snapshot_list(call: Invocation, *, as_json: bool) -> None:
 
 
 def _build_snapshot_file_object(
-    host: str, name: str, location: str, size: str, created: str
+    call: Invocation, name: str, location: str, size: str, created: str
 ) -> KubeObject:
     """Build the ETCDSnapshotFile object that describes a snapshot stored on the host."""
+    host, uid = call.host.name, call.world.seed.derive_uuid("ETCDSnapshotFile", f"local-{name}")
     labels = {"etcd.rke2.cattle.io/snapshot-storage-node": host}
+    token_hash = stored_objects.hash_token(call.world.seed.join_secret)
+    annotations = {"etcd.rke2.cattle.io/snapshot-token-hash": token_hash}
     return {
         "kind": "ETCDSnapshotFile",
         "apiVersion": "k3s.cattle.io/v1",
-        "metadata": {"name": f"local-{name}", "labels": labels},
+        "metadata": {
+            "name": f"local-{name}",
+            "uid": uid,
+            "labels": labels,
+            "annotations": annotations,
+        },
         "spec": {"snapshotName": name, "nodeName": host, "location": location},
         "status": {"size": size, "creationTime": created, "readyToUse": True},
     }

@@ -81,6 +81,8 @@ def check_configuration(ctx: Context, disruption: Disruption) -> Query[Findings]
         [or_unknown(startup.settings.subquery(node)) for node in disruption.nodes],
     )
     running = {node: find_running_settings(registered, node) for node in peers}
+    known = {} if isinstance(registered, Unknown) else registered
+    versions = [known[node.name].kubelet for node in peers if node.name in known]
     servers = ServerSettings(
         {
             node: found.values
@@ -88,6 +90,7 @@ def check_configuration(ctx: Context, disruption: Disruption) -> Query[Findings]
             if isinstance(found, StartupSettings)
         },
         {node: values for node, values in running.items() if values is not None},
+        [str(disruption.target)] if disruption.target else versions,
     )
     return (
         yield from disruption.check_each_node(

@@ -98,7 +98,8 @@ def _check_fits_other_servers(roll: RollContext) -> Query[list[Finding]]:
     by_name = {found.name: found for found in registered.nodes}
     peers = [server for server in roll.cluster.control_planes if server != node]
     running = {peer: get_running_settings(by_name, peer) for peer in peers}
-    findings = check_shared_settings(node, startup, ServerSettings({}, running))
+    versions = [by_name[peer.name].kubelet for peer in peers if peer.name in by_name]
+    findings = check_shared_settings(node, startup, ServerSettings({}, running, versions))
     return [Finding(finding, where=node.name) for finding in findings]
 
 

@@ -18,9 +18,10 @@ from rke2_acceptance.cluster.inventory.parts import DEFAULT_POD_RANGE, DEFAULT_S
 from rke2_acceptance.cluster.queries.findings import Finding, Level
 from rke2_acceptance.components.nodes.setting_keys import get_items, get_value, is_enabled
 from rke2_acceptance.components.nodes.setting_values import quote_value
+from rke2_acceptance.procedures.rolls.version import parse_kubernetes_version
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator, Mapping
+    from collections.abc import Iterator, Mapping, Sequence
 
     from rke2_acceptance.cluster.inventory.cluster import Node
     from rke2_acceptance.components.nodes.setting_keys import ConfigValues
@@ -51,17 +52,24 @@ _DNS_ADDRESS_INDEX: Final = 10
 
 @dataclass(frozen=True, slots=True)
 class ServerSettings:
-    """The settings of each server on disk and in its process, as far as they are known."""
+    """The settings of each server on disk and in its process, as far as they are known.
+
+    Attributes:
+        versions: The versions of RKE2 with which the servers will run.
+    """
 
     on_disk: Mapping[Node, ConfigValues]
     running: Mapping[Node, ConfigValues]
+    versions: Sequence[str] = ()
 
 
-def get_effective_value(settings: ConfigValues, key: str) -> str:
+def get_effective_value(settings: ConfigValues, key: str, versions: Sequence[str] = ()) -> str:
     """Return a shared setting in one spelling, with its default if it is not set."""
     default = _DEFAULTS[key]
     if default == "false":
-        return str(is_enabled(settings, key) or _is_set_by_provider(settings, key)).lower()
+        return str(
+            is_enabled(settings, key) or _is_set_by_provider(settings, key, versions)
+        ).lower()
     if key not in _LIST_KEYS:
         return get_value(settings, key) or default
     if items := get_items(settings, key):
@@ -74,10 +82,14 @@ def get_effective_value(settings: ConfigValues, key: str) -> str:
     return default
 
 
-def _is_set_by_provider(settings: ConfigValues, key: str) -> bool:
+def _is_set_by_provider(settings: ConfigValues, key: str, versions: Sequence[str]) -> bool:
     """Return whether RKE2 turns the setting on because the provider brings its own controller."""
+    providers = {"harvester", "rancher-vsphere"}
+    releases = filter(None, map(parse_kubernetes_version, versions))
+    if any((1, 36, 6) <= release < (1, 37) or release >= (1, 37, 2) for release in releases):
+        providers.add("external")
     provider = get_value(settings, "cloud-provider-name")
-    return key == "disable-cloud-controller" and provider in {"harvester", "rancher-vsphere"}
+    return key == "disable-cloud-controller" and provider in providers
 
 
 def _normalize_address(value: str) -> str:
@@ -125,14 +137,14 @@ def _check_key(
 
     def collect(settings: Mapping[Node, ConfigValues]) -> dict[Node, str]:
         return {
-            server: get_effective_value(values, key)
+            server: get_effective_value(values, key, servers.versions)
             for server, values in settings.items()
             if _applies(key, server)
         }
 
     on_disk = collect(servers.on_disk)
     running = collect(servers.running)
-    value = get_effective_value(startup.values, key)
+    value = get_effective_value(startup.values, key, servers.versions)
     counts = Counter((on_disk | running).values())
     expected = max(counts, key=counts.__getitem__, default=value)
     if value == expected:
@@ -152,7 +164,7 @@ def _check_key(
     ending = "" if is_fixed else ", or make the same change on every server first"
     # A restart applies even a fixed setting, because the cluster already has that value.
     hint = startup.advise(key, f"set `{key}` to {quote_value(expected)}", ending)
-    if _is_set_by_provider(startup.values, key):
+    if _is_set_by_provider(startup.values, key, servers.versions):
         return Finding(
             f"its `cloud-provider-name` turns `{key}` on",
             expected=comparison,

@@ -144,12 +144,15 @@ def test_a_shared_setting_has_one_spelling(text, key, expected):
     assert get_effective_value(parse_values(text), key) == expected
 
 
-def compare(text, *, peers_on_disk="", running="", node=SERVER, reference="", **options):
+def compare(
+    text, *, peers_on_disk="", running="", node=SERVER, reference="", versions=(), **options
+):
     """Check a server whose peers run with the defaults."""
     startup = parse_startup(text)
     servers = ServerSettings(
         on_disk=dict.fromkeys(PEERS, parse_values(peers_on_disk)) | {node: startup.values},
         running={peer: {} for peer in PEERS} | {node: parse_values(running)},
+        versions=versions,
     )
     return check_shared_settings(node, startup, servers, reference, **options)
 
@@ -182,6 +185,17 @@ def test_before_a_stop_the_servers_must_be_able_to_join_each_other(key, level):
     text = f"{key}: true"
     assert_findings(compare(text, running=text, is_before_stop=True), f"{level}: set `{key}`")
     assert_findings(compare(text, running=text, peers_on_disk=text, is_before_stop=True))
+
+
+@pytest.mark.parametrize(
+    ("version", "differs"),
+    [("v1.36.5", False), ("v1.36.6", True), ("v1.37.1", False), ("v1.37.2", True), ("", False)],
+)
+def test_only_newer_releases_leave_the_cloud_controller_to_an_external_provider(version, differs):
+    text, versions = "cloud-provider-name: external", [f"{version}+rke2r1"]
+    expected = "FAIL: turns `disable-cloud-controller` on" if differs else ""
+    assert_findings(compare(text, versions=versions), expected)
+    assert_findings(compare(text, peers_on_disk=text, versions=versions))
 
 
 def test_a_derived_setting_hides_no_other_difference():

@@ -55,8 +55,6 @@ _WITHHELD_KEY_PATTERN: Final = re.compile(
     rf'"(?:{"|".join(_WITHHELD_KEYS)}|terminated)"\s*:'
     rf'|"reason"\s*:\s*"(?:{"|".join(REASONS_WITH_OUTPUT)})"'.encode()
 )
-# etcd starts before the API, and the kubelet registers such a pod only at a later sync.
-_ETCD_POD_NOT_LISTED: Final = re.compile(r'\(NotFound\): pods "etcd-[^"]+" not found')
 _MESSAGE_KEYS: Final = ("message", "note")
 _WITHHELD_OR_MESSAGE_PATTERN: Final = re.compile(
     _WITHHELD_KEY_PATTERN.pattern + rf'|"(?:{"|".join(_MESSAGE_KEYS)})"\s*:\s*"(?!")'.encode()
@@ -366,12 +364,7 @@ def require_success(result: Result) -> CommandResult:
     output = require_executed(result)
     if output.rc != 0:
         detail = f"exited with {format_exit_status(output)}"
-        hint: Diagnose | Fix = Diagnose("the report has the whole command and its output")
-        if _ETCD_POD_NOT_LISTED.search(output.stderr_text):
-            hint = Fix(
-                "if RKE2 has just started there, wait two minutes for the API to list its pods",
-                Effect.HARMLESS,
-            )
+        hint = Diagnose("the report has the whole command and its output")
         raise _inconclusive_error(
             output,
             f"{_get_program_name(output)} failed",

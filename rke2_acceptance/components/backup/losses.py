@@ -15,11 +15,11 @@ from typing import TYPE_CHECKING, Final
 import msgspec
 
 from rke2_acceptance.cluster.queries.query import Observer, Query, query
-from rke2_acceptance.cluster.queries.results import ParseError, parse_stdout, require_success
+from rke2_acceptance.cluster.queries.results import ParseError, parse_stdout
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.common.messages.text import format_first_names
 from rke2_acceptance.components.backup.contents import REGISTRY, clean_name, split_key
-from rke2_acceptance.components.etcd.etcdctl import run_etcdctl
+from rke2_acceptance.components.etcd.etcdctl import require_etcdctl_success, run_etcdctl
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
@@ -74,7 +74,7 @@ class EtcdKeys(Observer):
             key_range = f"{shlex.quote(start)} {_END_OF_REGISTRY}"
             arguments = f"get {key_range} --keys-only --limit={_KEYS_PER_PAGE}"
             result = yield run_etcdctl(self, node, arguments)
-            page = parse_stdout(require_success(result), _parse_page)
+            page = parse_stdout(require_etcdctl_success(result), _parse_page)
             names = {item.key.decode(errors="backslashreplace"): item for item in page.kvs}
             keys.update(names)
             if not page.more:

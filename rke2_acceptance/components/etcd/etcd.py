@@ -16,7 +16,6 @@ from msgspec import field
 from rke2_acceptance.cluster.queries.finding_catalog import get_repair
 from rke2_acceptance.cluster.queries.findings import Diagnose, Finding, Findings, combine_findings
 from rke2_acceptance.cluster.queries.host.partial_results import (
-    parse_or_unknown,
     unexpected_result_error,
 )
 from rke2_acceptance.cluster.queries.json_models import JsonModel, as_json, convert_json
@@ -28,7 +27,6 @@ from rke2_acceptance.cluster.queries.results import (
     parse_stdout,
     require_executed,
     require_known,
-    require_success,
     require_unique,
     value_or_unknown,
 )
@@ -44,6 +42,7 @@ from rke2_acceptance.components.etcd.etcdctl import (
     build_etcd_finding,
     build_peer_finding,
     find_server_name_by_url,
+    require_etcdctl_success,
     require_valid_etcd_ids,
     run_etcdctl,
 )
@@ -53,7 +52,7 @@ if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping
 
     from rke2_acceptance.cluster.inventory.cluster import Cluster, Node
-    from rke2_acceptance.cluster.queries.requests import CommandResult
+    from rke2_acceptance.cluster.queries.requests import CommandResult, Result
 
 
 class Member(JsonModel, frozen=True):
@@ -129,7 +128,7 @@ class Etcd(Observer):
     def member_list(self, node: Node) -> Query[MemberList]:
         """Return the members as the one on this node lists them."""
         result = yield run_etcdctl(self, node, "member list")
-        return parse_stdout(require_success(result), parse_member_list)
+        return _read_member_list(result)
 
     @query
     def is_member_healthy(self, node: Node) -> Query[bool]:
@@ -151,9 +150,14 @@ class Etcd(Observer):
         )
         return NodeEtcdView(
             node.name,
-            parse_or_unknown(list_result, parse_member_list),
+            value_or_unknown(lambda: _read_member_list(list_result)),
             value_or_unknown(lambda: _read_endpoint_health(require_executed(health_result))),
         )
+
+
+def _read_member_list(result: Result) -> MemberList:
+    """Return the members that `etcdctl member list` has printed."""
+    return parse_stdout(require_etcdctl_success(result), parse_member_list)
 
 
 def parse_member_list(text: str) -> MemberList:

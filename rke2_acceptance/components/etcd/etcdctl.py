@@ -2,16 +2,24 @@
 
 from __future__ import annotations
 
+import re
 import shlex
 from typing import TYPE_CHECKING, Any, Final
 from urllib.parse import urlsplit
 
 from rke2_acceptance.cluster.queries.commands import KUBECTL, TLS
 from rke2_acceptance.cluster.queries.finding_codes import FindingCode
-from rke2_acceptance.cluster.queries.findings import Diagnose, Finding
+from rke2_acceptance.cluster.queries.findings import Diagnose, Finding, Fix, split_into_findings
 from rke2_acceptance.cluster.queries.host.units import format_unit_hint
 from rke2_acceptance.cluster.queries.requests import HostCommand
-from rke2_acceptance.cluster.queries.results import ParseError, excerpt
+from rke2_acceptance.cluster.queries.results import (
+    ParseError,
+    excerpt,
+    require_executed,
+    require_success,
+)
+from rke2_acceptance.common.findings.repairs import Effect
+from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.common.messages.text import split_names
 from rke2_acceptance.components.etcd.causes import (
     endpoint_cause,
@@ -33,6 +41,8 @@ if TYPE_CHECKING:
     from rke2_acceptance.cluster.queries.requests import CommandResult, Result
 
 DEFAULT_ENDPOINT: Final = f"{LOOPBACK}:{ETCD_CLIENT_PORT}"
+# etcd starts before the API, and the kubelet registers such a pod only at a later sync.
+_POD_NOT_LISTED: Final = re.compile(r'\(NotFound\): pods "etcd-[^"]+" not found')
 
 
 def run_etcdctl(
@@ -53,6 +63,19 @@ def run_etcdctl(
 
     probe = observer.observer_for(Listeners).probe
     return probe.subquery(node, ETCD_CLIENT_PORT, build_command, is_unreachable)
+
+
+def require_etcdctl_success(result: Result) -> CommandResult:
+    """Act as `require_success`, but advise waiting if the API does not list etcd's pod yet."""
+    output = require_executed(result)
+    try:
+        return require_success(output)
+    except InconclusiveError as error:
+        if not _POD_NOT_LISTED.search(output.stderr_text):
+            raise
+        (finding,) = split_into_findings(error)
+        advice = "if RKE2 has just started there, wait two minutes for the API to list its pods"
+        raise InconclusiveError(finding.copy_with(hint=Fix(advice, Effect.HARMLESS))) from None
 
 
 def format_endpoint_option(endpoint: str) -> str:

@@ -40,7 +40,11 @@ from rke2_acceptance.cluster.queries.results import (
 )
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.common.messages.text import sanitize
-from rke2_acceptance.components.etcd.etcdctl import DEFAULT_ENDPOINT, format_endpoint_option
+from rke2_acceptance.components.etcd.etcdctl import (
+    DEFAULT_ENDPOINT,
+    format_endpoint_option,
+    require_etcdctl_success,
+)
 from rke2_acceptance.components.nodes.listeners import (
     ETCD_CLIENT_PORT,
     Listeners,
@@ -196,7 +200,7 @@ class SecretsAtRest(Observer):
         result = yield self.observer_for(Listeners).probe.subquery(
             self.cluster.etcd_nodes[0], ETCD_CLIENT_PORT, build_command, has_connection_error
         )
-        return parse_stdout(require_success(result), parse_raw_etcd_value, quote=False)
+        return parse_stdout(require_etcdctl_success(result), parse_raw_etcd_value, quote=False)
 
     @query
     def stored_secret(self, secret: SecretRef) -> Query[StoredSecret]:

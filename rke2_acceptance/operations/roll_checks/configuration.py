@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
+from functools import partial
 from ipaddress import ip_network
 from typing import TYPE_CHECKING
 
 from rke2_acceptance.cluster.inventory.cluster import Role
 from rke2_acceptance.cluster.inventory.parts import DEFAULT_POD_RANGE, DEFAULT_SERVICE_RANGE, Part
-from rke2_acceptance.cluster.queries.context import collect_findings
 from rke2_acceptance.cluster.queries.findings import Finding, Findings, Fix, Level
 from rke2_acceptance.cluster.queries.host.units import get_rke2_unit_name
 from rke2_acceptance.cluster.queries.kube.nodes import (
@@ -24,6 +24,7 @@ from rke2_acceptance.components.nodes.rke2_config import (
 )
 from rke2_acceptance.components.nodes.setting_keys import get_long_key, is_credential
 from rke2_acceptance.components.nodes.setting_values import quote_value, reduce_settings
+from rke2_acceptance.components.nodes.start_rules.each_node import check_nodes
 from rke2_acceptance.components.nodes.start_rules.server_url import check_join_url
 from rke2_acceptance.components.nodes.start_rules.shared_settings import (
     ServerSettings,
@@ -153,8 +154,8 @@ def check_join_token(roll: RollContext) -> Query[Findings]:
         # A server joins with any `agent-token`, and exits at the start after that.
         startup = yield roll.query(Startup).settings.subquery(node)
         by_key = dict(zip(keys, current, strict=True))
-        findings = yield from collect_findings(check_agent_token(roll, node, startup, by_key))
-        return tuple(Finding(finding).copy_with(where=node.name) for finding in findings)
+        check = partial(check_agent_token, roll, startup=startup, current=by_key)
+        return (yield from check_nodes([node], check))
     observed = "has a token that is not this cluster's" if token else "has no token"
     source = format_advice(roll.cluster, accepted[0][0], f"sudo cat {DATA_DIR}/server/token")
     hint = Fix(

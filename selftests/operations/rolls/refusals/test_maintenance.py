@@ -190,7 +190,7 @@ def test_a_rebuilt_node_needs_a_token_of_this_cluster(password, expected):
     token = password and SimpleNamespace(password=password)
     current = (CLUSTER.node(S1), SimpleNamespace(password="ours"))
     check = configuration.check_join_token(build_maintenance("replace"))
-    assert_check(check, [[token, current, current], None, (None, PasswdState.MISSING)], expected)
+    assert_check(check, [[token, current, current], None, {S2: ()}], expected)
 
 
 @pytest.mark.parametrize(
@@ -200,9 +200,12 @@ def test_a_rebuilt_node_needs_a_token_of_this_cluster(password, expected):
 def test_a_rebuilt_server_needs_the_cluster_s_agent_token(configured, stored, expected):
     token = SimpleNamespace(password="ours")
     current = [(CLUSTER.node(S1), token), (CLUSTER.node(S1), SimpleNamespace(password=stored))]
+    check = configuration.check_join_token(build_maintenance("replace"))
+    next(check)
+    check.send([token, *current])
+    (on_node,) = check.send(SimpleNamespace(values={})).values()
     own = (configured and SimpleNamespace(password=configured), PasswdState.MISSING)
-    answers = [[token, *current], SimpleNamespace(values={}), own, PasswdState.INTACT]
-    assert_check(configuration.check_join_token(build_maintenance("replace")), answers, expected)
+    assert_check(on_node, [own, PasswdState.INTACT], expected)
 
 
 def build_status(key="old", stage="reencrypt_finished", *, enabled=True):

@@ -42,6 +42,8 @@ if TYPE_CHECKING:
     from rke2_acceptance.components.nodes.startup import StartupSettings
 
 PASSWD_PATH: Final = f"{DATA_DIR}/server/cred/passwd"
+SET_ASIDE_PATH: Final = f"{DATA_DIR}/server/passwd"
+"""Where the suite's advice moves a `cred/passwd` that a start has rewritten."""
 _FILES_OF_A_START: Final = ("cred/passwd", "cred/ipsec.psk", "etc/egress-selector-config.yaml")
 _SKEW_SECONDS: Final = 3
 
@@ -123,6 +125,22 @@ class Tokens(Observer):
         script = f'stat -L -c "%Y %n" {paths} 2>/dev/null; echo end'
         result = yield build_root_request(self.cluster, server, script)
         return parse_stdout(require_success(result), parse_passwd_state)
+
+    @query
+    def set_aside(self, server: Node) -> Query[TokenDigest | None]:
+        """Return the agents' token in the `cred/passwd` that was moved aside, if there is one."""
+        files = yield self.observer_for(PrivateFiles).read.subquery(
+            server, [SET_ASIDE_PATH], are_defaults=True
+        )
+        return _parse_agent_row(next(iter(files.values())))
+
+
+@without_traceback
+def _parse_agent_row(file: PrivateFile) -> TokenDigest | None:
+    """Return the digest of the password that a copy of `cred/passwd` has for agents."""
+    row = re.search(r"(?m)^(.+),node,node,rke2:agent$", file.read_text())
+    token = parse_token(row[1]) if row else None
+    return token and replace(token, password=token.as_agent_token or token.password)
 
 
 def parse_passwd_state(text: str) -> PasswdState:

@@ -209,6 +209,25 @@ def test_the_lab_starts_only_once_with_a_new_agent_token(lab):
     assert unit.restarts
 
 
+@pytest.mark.thorough
+def test_moving_the_file_aside_does_not_repair_a_new_agent_token(lab):
+    def check():
+        ctx, server = lab.build_context(None, None), lab.cluster.node(SECOND)
+        tokens = run_query(ctx.client, read_cluster_tokens(ctx, [server]))
+        return run_query(ctx.client, collect_findings(check_node_token(ctx, tokens, server)))
+
+    for name in SERVERS:
+        add_settings(lab, name, NEW_TOKEN)
+        restart(lab, name)
+    (started,) = check()
+    lab.on(SECOND, re.search("sudo mv .*/server/", started.hint)[0])
+    assert [finding.level for finding in check()] == ["FAIL"]
+    lab.on(SECOND, f"rm {CONFIG}.d/50-later.yaml")
+    assert [finding.level for finding in check()] == ["WARN"]
+    assert [restart(lab, SECOND).active for _ in range(2)] == ["active", "active"]
+    assert not check()
+
+
 def test_the_lab_rejects_only_an_agent_without_its_node_password(lab):
     for name in (AGENT, SECOND):
         lab.on(name, "rm /etc/rancher/node/password")

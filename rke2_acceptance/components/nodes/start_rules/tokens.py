@@ -142,15 +142,19 @@ def check_agent_token(
         tokens.configured.subquery(node, "agent-token"),
         tokens.passwd_state.subquery(node),
     )
-    if (configured or token).password != expected.password:
-        if (yield tokens.passwd_state.subquery(source)) is PasswdState.INTACT:
+    password = (configured or token).password
+    is_changed = password != expected.password
+    if is_changed or state is PasswdState.MISSING:
+        is_known = (yield tokens.passwd_state.subquery(source)) is PasswdState.INTACT
+        if is_known and is_changed:
             if expected.password == token.password:
                 hint = advise_removal(startup)
             else:
                 hint = advise_copy(ctx, startup, "agent-token", source, "agent-token")
-            details = [f"RKE2 would start at most once, and then exit with {PASSWD_ERROR}"]
-            yield Finding("its `agent-token` is not the cluster's", details=details, hint=hint)
-        else:
+            yield _describe_wrong_agent_token(hint)
+        elif not is_known and state is PasswdState.MISSING:
+            yield from _check_token_taken_back(ctx, node, startup, password)
+        elif not is_known:
             observed = "a restart will change its `agent-token`, and no server shows the cluster's"
             yield Finding(observed, level=Level.WARN)
     if state is PasswdState.REWRITTEN:
@@ -164,6 +168,26 @@ def check_agent_token(
             details=[f"its next start would exit with {PASSWD_ERROR}"],
             hint=Fix(advice, Effect.HARMLESS),
         )
+
+
+def _describe_wrong_agent_token(hint: Fix) -> Finding:
+    """Return the failure of a server whose `agent-token` the datastore does not have."""
+    details = [f"RKE2 would start at most once, and then exit with {PASSWD_ERROR}"]
+    return Finding("its `agent-token` is not the cluster's", details=details, hint=hint)
+
+
+def _check_token_taken_back(
+    ctx: Context, node: Node, startup: StartupSettings, password: str
+) -> Generator[Any, Any]:
+    """Yield the finding for a server without `cred/passwd`, when no server has an intact one."""
+    rejected = yield ctx.query(Tokens).set_aside.subquery(node)
+    if rejected and rejected.password == password:
+        hint = startup.advise("agent-token", "take back the change of `agent-token`")
+        yield _describe_wrong_agent_token(hint)
+    else:
+        observed = "it has no `cred/passwd`, and no server shows the cluster's `agent-token`"
+        details = [f"with another one, RKE2 would start once, and then exit with {PASSWD_ERROR}"]
+        yield Finding(observed, details=details, level=Level.WARN)
 
 
 def advise_removal(startup: StartupSettings) -> Fix:

@@ -38,6 +38,7 @@ def check(
     agent_token=AGENT_TOKEN,
     configured=None,
     passwd=PasswdState.INTACT,
+    set_aside=None,
     files=None,
     **options,
 ):
@@ -49,6 +50,7 @@ def check(
         configured=lambda _, key: in_settings[key],
         stored=TOKEN,
         passwd_state=passwd,
+        set_aside=set_aside,
     )
     current = {"token": (SERVER, server_token), "agent-token": (SERVER, agent_token)}
     return tokens.check_node_token(ctx, current, node, **options)
@@ -156,12 +158,23 @@ def test_the_agent_token_must_not_change(current, configured, text, expected):
         (PasswdState.REWRITTEN, AGENT_TOKEN, ["FAIL: sudo mv"]),
         (PasswdState.REWRITTEN, None, ["WARN: no server shows", "FAIL: sudo mv"]),
         (PasswdState.MISSING, None, ["WARN: no server shows"]),
-        (PasswdState.MISSING, AGENT_TOKEN, []),
+        (PasswdState.MISSING, AGENT_TOKEN, ["WARN: no server shows"]),
     ],
 )
 def test_servers_that_have_all_started_with_a_new_agent_token(passwd, configured, expected):
     steps = check(SERVER, TOKEN, passwd=passwd, configured={"agent-token": configured})
     assert_findings(steps, *expected)
+
+
+@pytest.mark.parametrize(
+    ("configured", "expected"),
+    [(AGENT_TOKEN, "FAIL: take back the change"), (None, "WARN: no server shows")],
+)
+def test_the_token_of_a_file_that_was_moved_aside_must_be_taken_back(configured, expected):
+    options = {"passwd": PasswdState.MISSING, "set_aside": AGENT_TOKEN}
+    assert_findings(
+        check(SERVER, TOKEN, configured={"agent-token": configured}, **options), expected
+    )
 
 
 @pytest.mark.parametrize(

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import re
 from dataclasses import dataclass, replace
+from functools import partial
 from typing import TYPE_CHECKING, Any, Final
 
 from rke2_acceptance.cluster.queries.findings import Finding, format_findings, split_into_findings
@@ -60,10 +61,8 @@ def _repeat_drift_details(findings: Sequence[Finding]) -> Sequence[Finding]:
     return [finding.copy_with(details=finding.details or details) for finding in findings]
 
 
-def _revert_toleration_details(findings: Sequence[Finding]) -> Sequence[Finding]:
-    """Return the findings of pods on servers, from when naming the taint's key excused a pod."""
-    current = "it tolerates the taint, but its namespace"
-    earlier = "it tolerates the taint only without naming its key, and its namespace"
+def _revert_details(current: str, earlier: str, findings: Sequence[Finding]) -> Sequence[Finding]:
+    """Return the findings with the earlier text in place of the current one in their details."""
     return [
         finding.copy_with(details=tuple(row.replace(current, earlier) for row in finding.details))
         if any(current in row for row in finding.details)
@@ -74,6 +73,11 @@ def _revert_toleration_details(findings: Sequence[Finding]) -> Sequence[Finding]
 
 REWORDINGS: Final[Mapping[str, Sequence[_Revert]]] = {
     "0.13.0": (
+        partial(
+            _revert_details,
+            "but does not require a server and is no known add-on",
+            "but its namespace is neither a known add-on's nor in `health.platform_namespaces`",
+        ),
         Rewording(
             r"its `agent-token` is not the cluster's",
             {
@@ -85,7 +89,11 @@ REWORDINGS: Final[Mapping[str, Sequence[_Revert]]] = {
         ),
     ),
     "0.12.0": (
-        _revert_toleration_details,
+        partial(
+            _revert_details,
+            "it tolerates the taint, but its namespace",
+            "it tolerates the taint only without naming its key, and its namespace",
+        ),
         Rewording(r"`keepalived -t` reports .+", {"details": ()}),
         Rewording(
             r"(.+ is not valid YAML at line \d+, so RKE2 would not start); found .+",

@@ -241,6 +241,48 @@ def test_a_toleration_excuses_only_the_replicas_of_add_ons(namespace, owner, key
     assert ("remarks" in outcome.facts) is (verdict == "PASS")
 
 
+ROLE = "node-role.kubernetes.io/control-plane"
+
+
+def require_one_of(*expressions, field="matchExpressions"):
+    terms = {"nodeSelectorTerms": [{field: [expression]} for expression in expressions]}
+    return {"affinity": {"nodeAffinity": {"requiredDuringSchedulingIgnoredDuringExecution": terms}}}
+
+
+HAS_ROLE = {"key": ROLE, "operator": "Exists"}
+BY_NAME = {"key": "metadata.name", "operator": "In", "values": [CP]}
+PREFERS_ROLE = {
+    "preferredDuringSchedulingIgnoredDuringExecution": [
+        {"weight": 1, "preference": {"matchExpressions": [HAS_ROLE]}}
+    ]
+}
+
+
+@pytest.mark.parametrize(
+    ("namespace", "spec", "verdict"),
+    [
+        ("csi", {"nodeSelector": {ROLE: "true"}}, "PASS"),
+        ("csi", {"nodeSelector": {ROLE: "true"}, "tolerations": []}, "PASS"),
+        ("csi", {"nodeSelector": {"kubernetes.io/hostname": CP}}, "PASS"),
+        ("csi", require_one_of(HAS_ROLE), "PASS"),
+        ("csi", require_one_of(BY_NAME, field="matchFields"), "PASS"),
+        ("csi", require_one_of(BY_NAME | {"values": [CP, "agent"]}, field="matchFields"), "FAIL"),
+        ("csi", require_one_of(HAS_ROLE, {"key": "zone", "operator": "Exists"}), "FAIL"),
+        ("csi", require_one_of({"key": ROLE, "operator": "DoesNotExist"}), "FAIL"),
+        ("csi", {"affinity": {"nodeAffinity": PREFERS_ROLE}}, "FAIL"),
+        ("csi", {"nodeSelector": {"kubernetes.io/os": "linux"}}, "FAIL"),
+        ("platform", {"nodeSelector": {ROLE: "true"}}, "FAIL"),
+    ],
+)
+def test_a_pod_that_requires_a_server_only_warns(namespace, spec, verdict):
+    spec = {"tolerations": [{"operator": "Exists"}]} | spec
+    pod = pod_object("controller", CP, namespace, owners=("ReplicaSet",), spec=spec)
+    outcome = expect(world_with_pods(pod), "C.8", verdict)
+    assert ("remarks" in outcome.facts) is (verdict == "PASS")
+    # Listing one namespace there would make health treat all other add-ons as tenants.
+    assert "platform_namespaces" not in outcome.text
+
+
 def test_a_terminating_pod_still_counts():
     pod = pod_object("web", CP, "default")
     pod["metadata"]["deletionTimestamp"] = "2026-11-30T12:00:00Z"

@@ -16,6 +16,9 @@ from selftests.session.acceptance.test_fault_identities import load_cluster, ser
 
 OLD_EXPECTATION = "must be an address of the gateway"
 NEW_EXPECTATION = f"{OLD_EXPECTATION} on the node LAN"
+ON_SERVER = "pod `shop/web` is on server-1"
+NOT_LISTED = "its namespace is neither a known add-on's nor in `health.platform_namespaces`"
+NO_ADD_ON = "does not require a server and is no known add-on"
 INVALID_YAML = "config.yaml is not valid YAML at line 3, so RKE2 would not start"
 
 
@@ -70,6 +73,13 @@ def test_an_accepted_first_hop_stays_accepted(expected, has_digests):
                 "pod `shop/web` is on server-1",
                 details=["it tolerates the taint, but its namespace"],
             ),
+        ),
+        *(
+            (
+                Finding(ON_SERVER, details=[f"it tolerates the taint{earlier} {NOT_LISTED}"]),
+                Finding(ON_SERVER, details=[f"it tolerates the taint, but {NO_ADD_ON}"]),
+            )
+            for earlier in (", but", " only without naming its key, and")
         ),
         (Finding(INVALID_YAML), Finding(f"{INVALID_YAML}; found a tab in line 3")),
         (Finding(INVALID_YAML), Finding(f"{INVALID_YAML}; found a no-break space in line 2")),

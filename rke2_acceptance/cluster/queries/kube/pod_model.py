@@ -20,7 +20,7 @@ from rke2_acceptance.cluster.queries.kube.model import (
 from rke2_acceptance.cluster.queries.results import REASONS_WITH_OUTPUT, ParseError
 
 if TYPE_CHECKING:
-    from collections.abc import Mapping
+    from collections.abc import Collection, Mapping
 
     from rke2_acceptance.cluster.inventory.cluster import Taint
     from rke2_acceptance.cluster.queries.kube.nodes import RegisteredNode
@@ -28,6 +28,9 @@ if TYPE_CHECKING:
 FINISHED_PHASES: Final = frozenset({"Succeeded", "Failed"})
 """The phases of a pod that will never run again."""
 _PHASES: Final = FINISHED_PHASES | {"Pending", "Running", "Unknown"}
+_SERVER_LABELS: Final = frozenset(
+    f"node-role.kubernetes.io/{role}" for role in ("control-plane", "etcd", "master")
+)
 
 
 class Toleration(Struct, frozen=True):
@@ -131,6 +134,20 @@ class SchedulingRules(Struct, frozen=True, cache_hash=True):
         """Return whether the node has the labels that the pod requires."""
         has_labels = self.node_selector <= node.metadata.labels.items()
         return has_labels and self.node_affinity.matches(node)
+
+    def require_server(self, servers: Collection[str]) -> bool:
+        """Return whether only a node with a server's role, or with one of these names, would do."""
+
+        def excludes_agents(item: Expression) -> bool:
+            if item.key in {"kubernetes.io/hostname", "metadata.name"}:
+                return item.operator == "In" and all(name in servers for name in item.values)
+            return item.key in _SERVER_LABELS and item.operator in {"In", "Exists"}
+
+        selector = [Expression(key, "In", (value,)) for key, value in self.node_selector]
+        return all(
+            any(map(excludes_agents, (*selector, *term.match_expressions, *term.match_fields)))
+            for term in self.node_affinity.terms or (_Term(),)
+        )
 
     def list_blocking_taints(self, node: RegisteredNode) -> list[Taint]:
         """Return the node's taints that keep the pod away."""

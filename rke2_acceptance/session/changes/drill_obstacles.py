@@ -56,6 +56,9 @@ class ObstacleCheck:
         may_be_undo: bool,
     ) -> None:
         """Raise `DrillRefusedError` for an obstacle among the binding questions. Warn of others."""
+        if Question.CONFIGURATION in binding:
+            # A start takes the binary from the disk, as it does the settings.
+            binding = [*binding, Question.SAME_VERSION]
         questions = [Question.KILLALL, Question.MOUNTS, *binding] if may_be_undo else list(Question)
         kinds = list_disruption_kinds(effects)
         for kind in kinds:

@@ -151,12 +151,12 @@ WAYS = {
     ),
 }
 for command, target, with_engine, plain in [
-    (ways.STOP, SECOND, "bk RRRR RRRRR R RRS ssk", "bk RORR RRRRO R RRS ssk"),
-    (ways.KILLALL, SECOND, "bR RRRR RRRRR R RRS ssO", "bR RORR RRRRO R RRS ssO"),
-    (ways.REBOOT, SECOND, "Rk RRRR RRRRR R RRS ssk", "Ok RORR RRRRO R RRS ssk"),
+    (ways.STOP, SECOND, "bk RRRR RRRRR R RRS ssk", "bk RORR RRRRR R RRS ssk"),
+    (ways.KILLALL, SECOND, "bR RRRR RRRRR R RRS ssO", "bR RORR RRRRR R RRS ssO"),
+    (ways.REBOOT, SECOND, "Rk RRRR RRRRR R RRS ssk", "Ok RORR RRRRR R RRS ssk"),
     (ways.DRAIN, SECOND, "bk aaaa adddd R ddd LRk", "bk aaaa adddd R ddd LRk"),
     (ways.STOP_KEEPALIVED, SECOND, "bk iiiR iiiii i iii ssk", "bk iiiR iiiii i iii ssk"),
-    (ways.KILLALL, AGENT, "ba aaaa aRRRR R RaS LRO", "ba aaaa aRRRO R RaS LRO"),
+    (ways.KILLALL, AGENT, "ba aaaa aRRRR R RaS LRO", "ba aaaa aRRRR R RaS LRO"),
 ]:
     WAYS[f"CommandDrill {command} on {target}"] = (
         with_engine,

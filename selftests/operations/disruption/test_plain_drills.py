@@ -7,7 +7,7 @@ import pytest
 from rke2_acceptance.drills.locks import DrillRefusedError
 from rke2_acceptance.session.changes.drill_obstacles import ObstacleCheck
 from selftests.operations.disruption import ways
-from selftests.operations.disruption.test_every_way import inject
+from selftests.operations.disruption.test_every_way import inject, install_next_release
 from selftests.operations.restore.harness import FIRST, SECOND, THIRD
 from selftests.operations.restore.test_startup import add_settings
 
@@ -68,4 +68,21 @@ def test_a_blocked_etcd_port_refuses_the_stop_unless_it_is_accepted_or_in_teardo
     ways.announce_command(activity, SECOND, ways.RESTART)
     activity = ways.start_plain_drill(lab, ways.Outcome())
     activity.guard.is_in_teardown = True
+    ways.announce_command(activity, SECOND, ways.RESTART)
+
+
+def test_a_staged_version_refuses_the_restart_but_no_undo(lab):
+    install_next_release(lab)
+    activity = ways.start_plain_drill(lab, ways.Outcome())
+    with pytest.raises(DrillRefusedError, match="activate the new version with an upgrade"):
+        ways.announce_command(activity, SECOND, ways.RESTART)
+    activity = ways.start_plain_drill(lab, ways.Outcome())
+    activity.guard.is_in_teardown = True
+    ways.announce_command(activity, SECOND, ways.RESTART)
+
+
+def test_a_drill_may_install_a_version_after_it_has_stopped_the_node(lab):
+    activity = ways.start_plain_drill(lab, ways.Outcome())
+    ways.announce_command(activity, SECOND, ways.STOP)
+    install_next_release(lab)
     ways.announce_command(activity, SECOND, ways.RESTART)

@@ -87,6 +87,11 @@ class Roll:
         return self.list_nodes(NodeStatus.RESERVED)
 
     @property
+    def has_unfinished_nodes(self) -> bool:
+        """Return whether any node has yet to pass."""
+        return len(self.list_nodes(NodeStatus.PASSED)) < len(self.nodes)
+
+    @property
     def is_open(self) -> bool:
         """Return whether the roll is neither completed nor abandoned."""
         closing = {EventType.COMPLETED, EventType.ABANDONED}

@@ -52,3 +52,11 @@ def test_a_sound_design_needs_a_standby_too(lab, changes, expected):
 def test_a_roll_leaves_the_standby_to_its_own_gate(lab):
     result = lab.run("H24", in_fault(SECOND), in_fault(THIRD), roll=build_roll())
     assert find_levels(result) == {SECOND: "WARN", THIRD: "WARN"}
+
+
+@pytest.mark.parametrize(("event", "level"), [("reserved", "WARN"), ("node-passed", "FAIL")])
+def test_a_roll_needs_a_standby_after_its_last_node(lab, event, level):
+    agent = "rke-platform01"
+    roll = build_roll((event, agent), nodes=[agent], kind="restart")
+    result = lab.run("H24", in_fault(SECOND), in_fault(THIRD), roll=roll)
+    assert find_levels(result) == {SECOND: level, THIRD: level}

@@ -24,8 +24,8 @@ H24.stopped:
     keepalived is stopped, not installed or in the FAULT state on a server, which therefore cannot
     take over the VIP.
   limit: >-
-    It fails if keepalived is stopped, or if no standby remains. During a roll, the standby is left
-    to `next.vip`.
+    It fails if keepalived is stopped, or if no standby remains. Until the last node of a roll has
+    passed, the standby is left to `next.vip`.
   repair: Install keepalived or correct the error in its journal, and start it.
   effects: [starts]
 

@@ -73,6 +73,8 @@ def test_a_healthy_or_starting_child_gets_no_warning(changes):
         (application(DEGRADED), Level.FAIL),
         (application(DEGRADED, SYNCING), Level.FAIL),
         (application(ERROR), Level.FAIL),
+        (application(DEGRADED, {"spec.destination": {"name": "staging"}}), Level.WARN),
+        (application(ERROR, {"spec.destination": {"name": "staging"}}), Level.WARN),
         (application(NOT_APPLIED), Level.WARN),
         (application({f"{LAST_SYNC}.phase": "Failed"}), Level.WARN),
         (None, Level.WARN),

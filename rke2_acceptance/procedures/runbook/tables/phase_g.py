@@ -103,8 +103,8 @@ GATES: tuple[Gate, ...] = (
         extra_demands=(
             "The status must be recent and describe the current source, and the Application must "
             "have no error or pending deletion, because it can stay Synced and Healthy despite "
-            "these. No child Application may be Degraded or have an error, because the root does "
-            "not show that."
+            "these. No child Application in this cluster may stay Degraded or have an error, "
+            "because the root does not show that."
         ),
         acceptable=True,
         keeps_history=False,

@@ -7,7 +7,7 @@ import urllib.parse
 import pytest
 
 from rke2_acceptance.records.applylog.describe import format_evidence_lines
-from rke2_acceptance.records.applylog.redaction.redact import REDACTED_MARKER, redact
+from rke2_acceptance.records.applylog.redaction.redact import REDACTED_MARKER, REDACTOR, redact
 
 SECRET = "Zq9xHunter2Pass77"
 FIELD = {"name": "DB_PASSWORD", "value": SECRET}
@@ -157,3 +157,19 @@ def test_the_margin_of_quoted_evidence_is_no_table():
     entries = [{"stdout": "1799446294 /var/lib/rancher/rke2/server/cred/passwd"}, {"stdout": "up"}]
     text = "\n".join(line for entry in entries for line in format_evidence_lines(entry))
     assert redact(text) == text
+
+
+@pytest.mark.parametrize(
+    ("name", "value", "is_kept"),
+    [
+        ("secrets", 42, True),
+        ("expired_tokens", 0, True),
+        ("password", 42, False),
+        ("auth_pass", 1111, False),
+        ("passwords", 123456, False),
+        ("secrets", "42", False),
+        ("passwords", {"admin": 1234}, False),
+    ],
+)
+def test_only_a_count_is_kept_under_a_secret_name(name, value, is_kept):
+    assert (REDACTOR.redact_fields({name: value}) == {name: value}) is is_kept

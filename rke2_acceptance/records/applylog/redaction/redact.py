@@ -408,6 +408,9 @@ def is_secret_field(name: str, value: object) -> bool:
     """Return whether a value must be hidden because of the name under which it is stored."""
     if not is_secret_name(name):
         return False
+    # A small number under a plural is a count, whereas `password: 1234` is not.
+    if type(value) is int and 0 <= value < 100_000 and re.search(r"(?i)[^s]s$", name):
+        return False
     if not is_object_name(name):
         return True
     if isinstance(value, Mapping):

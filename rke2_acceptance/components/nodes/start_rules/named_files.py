@@ -87,7 +87,9 @@ def check_named_files(
     if not startup.files:
         sources[unit.named_config_path] = "`config`"
     documents = {}
-    for path, key, setting in _list_named_files(node, startup.values):
+    for path, key, setting in _list_named_files(
+        node, startup.values, is_first_start=is_first_start
+    ):
         sources[path] = f"`{key}`"
         if is_hidden(path):
             yield Finding(
@@ -187,11 +189,16 @@ def _list_registry_certificates(file: PrivateFile) -> list[str]:
     return [keep_if_expected(Form.PATH, path) for path in paths]
 
 
-def _list_named_files(node: Node, settings: ConfigValues) -> Iterator[tuple[str, str, str]]:
+def _list_named_files(
+    node: Node, settings: ConfigValues, *, is_first_start: bool
+) -> Iterator[tuple[str, str, str]]:
     """Yield each path in the settings, its key, and its component's flag or else the key again."""
     keys = [*_FILE_KEYS, *(_API_SERVER_FILE_KEYS if node.runs_api_server else ())]
     if get_value(settings, "datastore-endpoint"):
         keys += _DATASTORE_FILE_KEYS
+    # The rules about tokens report this file for any other node, and a restore replaces it.
+    if is_first_start and not get_value(settings, "server"):
+        keys.append("token-file")
     for key in keys:
         yield get_value(settings, key), key, key
     for component in ("kubelet", *(_API_SERVER_COMPONENTS if node.runs_api_server else ())):

@@ -7,6 +7,7 @@ import pytest
 from rke2_acceptance.common.findings.repairs import Effect
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.components.nodes.private_files import PrivateFile
+from rke2_acceptance.components.nodes.start_rules.named_files import check_named_files
 from rke2_acceptance.components.nodes.start_rules.node_password import check_password_not_empty
 from rke2_acceptance.components.nodes.start_rules.prerequisites import check_node_prerequisites
 from selftests.components.nodes.fake_queries import (
@@ -189,3 +190,12 @@ def test_a_path_in_a_static_pod_is_followed_through_its_mount(mount, host_path):
 def test_the_repair_of_an_empty_password_declares_a_change_of_etcd(further_repair, effect):
     (finding,) = check_password_not_empty(PrivateFile("/password"), further_repair)
     assert finding.hint.effects == {effect}
+
+
+@pytest.mark.parametrize(
+    ("files", "expected"), [({}, "FAIL: token-file"), ({"/etc/token": "a token"}, "")]
+)
+def test_a_first_server_needs_its_token_file(files, expected):
+    startup = parse_startup("token-file: /etc/token", SERVER, UNIT)
+    ctx = build_context(files=files, settings=startup)
+    assert_findings(check_named_files(ctx, SERVER, startup, is_first_start=True), expected)

@@ -32,6 +32,17 @@ _ACRONYMS: Final = {
     "pids": "PIDs",
     "vip": "VIP",
 }
+# These count only what earlier runs have not seen, so zero does not mean that there were none.
+_INCREASES: Final = frozenset(
+    {
+        "container_oom_kills",
+        "container_restarts",
+        "etcd_elections",
+        "hubble_lost_events",
+        "kernel_oom_kills",
+        "service_restarts",
+    }
+)
 # The noun and the state of each count whose minimum is the number of all such things.
 _SHARES: Final = {
     "api_server_ready": ("API server", "ready"),
@@ -99,7 +110,7 @@ def describe_count(group: Sequence[Measurement]) -> str:
     if first.unit or not name.endswith("s") or is_beyond_limit(first):
         return ""
     if not any(item.value for item in group):
-        return f"no {name}"
+        return f"no new {name}" if first.name in _INCREASES else f"no {name}"
     # With several subjects or an upper limit, the value that is closest to the limit says more.
     if group[1:] or first.maximum not in {None, first.minimum}:
         return ""

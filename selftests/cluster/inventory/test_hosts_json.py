@@ -7,6 +7,7 @@ from ipaddress import IPv4Address
 
 import pytest
 
+from rke2_acceptance.cluster.inventory.document import InventoryError
 from rke2_acceptance.cluster.inventory.loader import load_inventory
 from selftests.cluster.inventory.conftest import get_load_error
 
@@ -196,3 +197,13 @@ def test_an_empty_meta_and_ansible_ssh_host_are_accepted(top, key, good, bare, w
     tree = top | {"all": {"hosts": {name: {key: address} for name, address in ADDRESSES.items()}}}
     hosts = write(json.dumps(tree), "hosts.json")
     assert load_inventory(write(bare), hosts_json=hosts).nodes == load_inventory(write(good)).nodes
+
+
+@pytest.mark.parametrize(
+    "text", ["# Ours\n[servers]\nserver1\n", "server1 ansible_host=192.0.2.11\n"]
+)
+def test_an_ini_inventory_gets_the_command_that_converts_it(text, good, write):
+    path = write(text, "hosts.ini")
+    for arguments in ({"path": path}, {"path": write(good), "hosts_json": path}):
+        with pytest.raises(InventoryError, match=r"`ansible-inventory -i \S+hosts.ini --list"):
+            load_inventory(**arguments)

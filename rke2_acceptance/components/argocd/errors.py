@@ -29,7 +29,9 @@ CREDENTIAL_REFUSED: Final = KnownError(
     r"authentication (required|failed)|authorization failed|invalid username|status code: 40[13]"
     r"|repository not found|unable to authenticate",
     "the Git server refuses the credential",
-    "Check the repository's address, and give its Secret a credential that may read it.",
+    "Check the repository's address, and that its Secret has the Application's `project` or none, "
+    "because Argo CD uses no other. Replace the credential only if `argocd repo list` shows that "
+    "the connection has failed.",
 )
 COMPARISON_ERRORS: Final = (
     KnownError(

@@ -35,6 +35,7 @@ from rke2_acceptance.cluster.queries.results import (
 )
 from rke2_acceptance.cluster.queries.subjects import Kind, Subject
 from rke2_acceptance.common.findings.causes import Cause
+from rke2_acceptance.common.findings.repairs import Effect
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.common.messages.text import format_first_names, format_omitted, sanitize
 from rke2_acceptance.components.cilium.agents import OPERATOR_LOGS, SHOW_CILIUM_CONFIG
@@ -53,7 +54,11 @@ POD_POOL_HINT: Final = f"{SHOW_CILIUM_CONFIG} | grep cluster-pool-ipv4-cidr"
 _MAX_NAME_LENGTH: Final = 120
 
 _MAX_LISTED_PODS: Final = 10
-_RESTART_HINT: Final = Fix("restart the pod: it predates Cilium, or Cilium lost track of it")
+_RESTART_HINT: Final = Fix(
+    "restart the pod: it predates Cilium, or Cilium lost track of it",
+    Effect.STOPS,
+    Effect.REPLACES_PODS,
+)
 
 
 class CiliumNodes(Observer):

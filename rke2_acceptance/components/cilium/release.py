@@ -103,6 +103,7 @@ _CORRECT_VALUES: Final = Fix(
     "it. Cilium's playbook refuses to run once Cilium is installed.",
     Effect.CHANGES_ETCD,
     Effect.STOPS,
+    Effect.REPLACES_PODS,
 )
 
 

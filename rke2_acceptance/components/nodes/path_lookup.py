@@ -101,6 +101,12 @@ class LookupClient:
 
     refresh = send
 
+    def send_uncached(self, request: Request) -> Result:
+        """Send the request for a further page of a list, if that is allowed."""
+        if not self._may_send:
+            raise InconclusiveError("the rest of the list has not been read")
+        return self._client.send_uncached(request)
+
     def prefetch(self, requests: Sequence[Request]) -> None:
         """Send the requests that are not cached, if that is allowed."""
         if self._may_send:

@@ -6,7 +6,7 @@ import re
 from typing import TYPE_CHECKING, Final
 
 from rke2_acceptance.cluster.queries.context import node_cause
-from rke2_acceptance.cluster.queries.findings import Finding, declare_steps
+from rke2_acceptance.cluster.queries.findings import Finding, Fix, declare_steps
 from rke2_acceptance.cluster.queries.known_causes import KnownCause, list_causes
 from rke2_acceptance.cluster.queries.kube.lists import (
     get_latest_pod_warnings,
@@ -120,7 +120,8 @@ def check_sandboxes(ctx: Context) -> Iterator[Finding]:
         fix = error.list_steps()[:1]
         if error.name == "cni-token" and are_replaceable(ctx, agents):
             commands = (agent.kubectl("delete", "pod") for agent in agents)
-            fix = declare_steps(Effect.STOPS, _RESTART_CNI, *commands)
+            steps = (_RESTART_CNI, *commands)
+            fix = tuple(Fix(step, Effect.STOPS, Effect.REPLACES_PODS) for step in steps)
         elif error.name == "cni-token":
             fix = declare_steps(Effect.HARMLESS, _RESTART_IS_UNSAFE)
         broken_agents = [workload_cause(agent.workload) for agent in agents if not agent.ready]

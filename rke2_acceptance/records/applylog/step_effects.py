@@ -11,11 +11,16 @@ EFFECTS: Final = "effects"
 """The key with the names of each step's effects, in order. Releases up to 0.10 did not log it."""
 WARNING_EFFECTS: Final = "remark_effects"
 """The key in a gate's `facts` with the names of the effects of each warning's hint, in order."""
+AWAITS: Final = "awaits "
+"""Among a notice's effects, this precedes the id of the finding whose card has to come first."""
 
 
 def serialize_effects(steps: Iterable[str]) -> list[list[str]]:
     """Return the names of each step's effects. The list of a step that declares none is empty."""
-    return [sorted(map(str, as_fix(step).effects)) for step in steps]
+    return [
+        sorted(map(str, step.effects)) + ([AWAITS + step.awaits] if step.awaits else [])
+        for step in map(as_fix, steps)
+    ]
 
 
 def serialize_warnings(facts: Mapping[str, Any]) -> dict[str, Any]:

@@ -134,6 +134,7 @@ class Card:
         selection: For ALL_PASSED, what has passed, such as `phase C`.
         is_health: Whether it is a health check's card, whose hints have one command per line.
         is_unabridged: Whether it has instructions, of which no line may be left out.
+        is_deferred: Whether its repair is withheld until that of an earlier card is done.
         failed_nodes: The nodes on which a gate's card has found its cause.
     """
 
@@ -147,6 +148,7 @@ class Card:
     selection: str = ""
     is_health: bool = False
     is_unabridged: bool = False
+    is_deferred: bool = False
     rank: CardRank = CardRank.OTHER
     evidence: Evidence = Evidence.STATE
     start: Start = Start.NOTHING

@@ -12,18 +12,23 @@ from rke2_acceptance.cluster.queries.context import node_cause
 from rke2_acceptance.cluster.queries.finding_catalog import list_further_steps
 from rke2_acceptance.cluster.queries.findings import Level, as_fix
 from rke2_acceptance.common.findings.catalog import find_entry
+from rke2_acceptance.common.findings.repairs import Effect
 from rke2_acceptance.common.findings.verdicts import BUG_NOTICE
 from rke2_acceptance.common.messages.text import format_first_names
 from rke2_acceptance.records.applylog.escaping import to_single_line
 from rke2_acceptance.records.applylog.explanations import get_explanations, get_health_code
 from rke2_acceptance.records.applylog.findings import get_record_findings
+from rke2_acceptance.records.applylog.health.results import RESULTS
 from rke2_acceptance.records.applylog.legacy_text import infer_health_code
+from rke2_acceptance.records.applylog.record import dict_or_empty, list_or_empty
+from rke2_acceptance.records.applylog.step_effects import EFFECTS
 from rke2_acceptance.records.report.findings import HINT_LABELS, unique_nonempty
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Mapping, Sequence
+    from collections.abc import Collection, Iterable, Mapping, Sequence
 
     from rke2_acceptance.cluster.queries.findings import Finding
+    from rke2_acceptance.records.applylog.canonical_json import JSON
     from rke2_acceptance.records.applylog.explanations import Explanation
     from rke2_acceptance.records.applylog.record import GateRecord
 
@@ -33,6 +38,7 @@ _MAX_NAMES: Final = 3
 _MAX_OBJECTS: Final = 2
 _ENDING_LENGTH: Final = 75
 _WHITE_SPACE: Final = re.compile(r"\s|\\[nrt]")
+_LOG_OPTIONS: Final = re.compile(r" (?:-c [\w-]+|--previous|--tail=\d+|-n \d+)(?!\S)")
 _EFFECTS_OF_SHARED_ADDRESS: Final = frozenset(
     {"H10.unreachable", "H15.inventory", "H34.unreachable", "H37.address"}
 )
@@ -79,9 +85,15 @@ def link_to_causes(
 
 
 def explain_health_rows(
-    rows: dict[str, list[str]], findings: Sequence[Finding], records: Iterable[GateRecord]
+    rows: dict[str, list[str]],
+    findings: Sequence[Finding],
+    records: Collection[GateRecord],
+    nodes_with_cards: Collection[str] = (),
 ) -> dict[str, list[str]]:
-    """Return a health card's rows with the explanations of its findings, the main one first."""
+    """Return a health card's rows with the explanations of its findings, the main one first.
+
+    The explanation of a symptom's node is left to that node's own card, if it has one.
+    """
     main = findings[0]
     ids = {finding.id for finding in findings}
     own_ids = {finding.id for finding in findings if finding.cause == main.cause}
@@ -101,12 +113,15 @@ def explain_health_rows(
     others = [
         row
         for row in explanations
-        if (row.is_conclusive and not row.chain)
+        if (row.is_conclusive and not row.chain and row.node not in nodes_with_cards)
         or not (primary or own_ids.isdisjoint(row.findings))
     ]
     # The general advice only says where to look for the cause, which has now been done.
     if any(map(_replaces_general_advice, primary)):
         rows = rows | {"fix": _list_remaining_repairs(main, primary)}
+    if _has_repair_for_each_node([row for row in primary if not row.chain]):
+        starts = _list_general_starts(main, records)
+        rows = rows | {"fix": [step for step in rows.get("fix", ()) if step not in starts]}
     if primary and all((row.is_conclusive or row.chain) and row.diagnose for row in primary):
         rows = rows | {"diagnose": []}
     # A rule on state is a finding too, and its words are not repeated as a suspect. Those of
@@ -123,6 +138,26 @@ def explain_health_rows(
     if main.level is Level.FAIL and not rows.get("suspect"):
         rows["suspect"] = [NO_SUSPECT]
     return rows
+
+
+def _has_repair_for_each_node(explanations: Collection[Explanation]) -> bool:
+    """Return whether a start is known not to help one of the nodes, and each has its own steps."""
+    has_fault = any(row.is_conclusive and row.suspect for row in explanations)
+    return has_fault and all(row.fix or row.is_conclusive for row in explanations)
+
+
+def _list_general_starts(finding: Finding, records: Iterable[GateRecord]) -> list[JSON]:
+    """Return the steps of a logged finding that start whichever servers are stopped."""
+    return [
+        step
+        for record in records
+        for row in map(dict_or_empty, list_or_empty(record.facts.get(RESULTS)))
+        if (row.get("code"), row.get("subject")) == (finding.code, finding.where)
+        for step, effects in zip(
+            list_or_empty(row.get("fix")), list_or_empty(row.get(EFFECTS)), strict=False
+        )
+        if effects == [Effect.STARTS_SERVERS]
+    ]
 
 
 def _only_points_to(main: Finding, own: Iterable[Explanation], row: Explanation) -> bool:
@@ -207,9 +242,14 @@ def _prefer_objects(explanations: Sequence[Explanation]) -> list[Explanation]:
     return [row for row in explanations if row.is_conclusive or row.node not in explained]
 
 
+def remove_source(quote: str) -> str:
+    """Return a quoted line without the name of its log."""
+    return quote.partition(": ")[2]
+
+
 def _is_quoted_in(quote: str, text: str) -> bool:
     """Return whether the text has the end of a quoted error, however its lines were joined."""
-    ending = _WHITE_SPACE.sub("", quote.partition(": ")[2])[-_ENDING_LENGTH:]
+    ending = _WHITE_SPACE.sub("", remove_source(quote))[-_ENDING_LENGTH:]
     return ending in _WHITE_SPACE.sub("", text)
 
 
@@ -277,6 +317,10 @@ def add_explanations(
         "diagnose": [command for row in by_node.values() for command in row.diagnose],
         "fix": [*shared, *merge(repairs)],
     }
+    # The examination's command has the options that show the quoted line.
+    logs = {_LOG_OPTIONS.sub("", command) for command in added["diagnose"]}
+    unread = [line for line in rows.get("diagnose", ()) if _LOG_OPTIONS.sub("", line) not in logs]
+    rows = rows | {"diagnose": unread} if "diagnose" in rows else rows
     labels = dict.fromkeys(["observed", "logged", "examined", "suspect", *rows, *added])
     return {
         label: unique_nonempty([*map(to_single_line, added[label]), *rows.get(label, ())])

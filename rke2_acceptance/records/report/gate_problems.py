@@ -19,6 +19,7 @@ from rke2_acceptance.records.report.evidence_order import (
     has_own_error,
     list_logged_effects,
 )
+from rke2_acceptance.records.report.explanations import remove_source
 from rke2_acceptance.records.report.findings import as_list
 
 if TYPE_CHECKING:
@@ -104,8 +105,12 @@ def group_gate_failures(records: Sequence[GateRecord]) -> list[GateProblem]:
         parts |= _split_record(record, index, names)
     roots = {key: _find_root(key, parts) for key in parts}
     groups: dict[str, list[str]] = {}
+    causes_by_error: dict[object, str] = {}
     for key, root in roots.items():
-        groups.setdefault(parts[root].cause or root, []).append(key)
+        cause = parts[root].cause or root
+        if errors := _list_errors(parts[root].record):
+            cause = causes_by_error.setdefault(errors, cause)
+        groups.setdefault(cause, []).append(key)
     problems = []
     for keys in groups.values():
         stating = [parts[key] for key in keys if roots[key] == key]
@@ -192,6 +197,14 @@ def _get_suspects(record: GateRecord) -> str:
             return ""
     keys = {(row.shared_suspect, *(row.fix or row.causes[:1] or [row.node])) for row in rows}
     return "\n".join(sorted(map("\n".join, keys)))
+
+
+def _list_errors(record: GateRecord) -> frozenset[tuple[str, ...]]:
+    """Return each suspect with its quoted lines and its repair, if every finding has them."""
+    rows = [row for row in get_explanations([record]) if row.chain and row.suspect]
+    if not (all(row.logged for row in rows) and _get_suspects(record)):
+        return frozenset()
+    return frozenset((row.suspect, *map(remove_source, row.logged), *row.fix) for row in rows)
 
 
 def _list_explanations(record: GateRecord) -> list[Any]:

@@ -23,6 +23,8 @@ if TYPE_CHECKING:
 HANGING_INDENT: Final = " " * 12
 _MAX_ROWS: Final = 8
 _MAX_CARDS: Final = 4
+_SCREEN_LINES: Final = 39
+"""What a screen of 45 lines has left beside the header and the totals."""
 _MAX_EFFECTS: Final = 2
 _MAX_WARNINGS: Final = 3
 _MAX_HEADLINES: Final = 8
@@ -171,6 +173,10 @@ def format_cards(
         lines += headlines
         if len(lines) <= max_lines:
             return lines
+    # The details of a repair that has to wait are not worth a second screen.
+    shown = cards[:max_cards]
+    if len(lines) > _SCREEN_LINES and shown[1:] and shown[-1].is_deferred:
+        return format_cards(cards, max_lines=max_lines, max_cards=len(shown) - 1)
     # The cause of a gate's failure can do without its effects, which the report still has.
     if len(cards) == 1 and cards[0].rows.keys() & {"effects", "logged"} and not cards[0].is_health:
         rows = dict(cards[0].rows)

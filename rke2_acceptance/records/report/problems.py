@@ -13,6 +13,7 @@ from rke2_acceptance.cluster.queries.context import node_cause
 from rke2_acceptance.cluster.queries.finding_catalog import list_shown_repair_steps
 from rke2_acceptance.cluster.queries.findings import Finding, Level, Urgency
 from rke2_acceptance.common.findings.repairs import Effect
+from rke2_acceptance.records.applylog.step_effects import AWAITS
 from rke2_acceptance.records.report.evidence_order import (
     Evidence,
     Start,
@@ -44,12 +45,14 @@ class Problem:
     Attributes:
         findings: The findings that state the cause itself, most urgent first.
         symptoms: The findings that the cause explains.
-        prerequisites: The problems to repair before this one's start or restart.
+        prerequisites: The problems to repair before this one's start, restart or withheld step.
+        is_deferred: Whether a step is withheld until one of those has been repaired.
     """
 
     findings: list[Finding] = field(default_factory=list)
     symptoms: list[Finding] = field(default_factory=list)
     prerequisites: list[Problem] = field(default_factory=list, compare=False, repr=False)
+    is_deferred: bool = False
 
     @property
     def main(self) -> Finding:
@@ -123,14 +126,28 @@ def group_by_cause(
 def _order_by_node(
     problems: Sequence[Problem], logged_effects: Mapping[str, Sequence[str]]
 ) -> list[Problem]:
-    """Put what is broken on a node before a start on that node, and before the API's outage."""
+    """Put what is broken on a node before a start on that node, and before the API's outage.
+
+    A card whose step is withheld also follows the card of the reason.
+    """
     nodes = {id(problem): problem.failed_nodes for problem in problems}
     effects = {id(problem): _list_effects(problem.main, logged_effects) for problem in problems}
     starts = {
         id(problem): _classify_start(problem.main, effects[id(problem)]) for problem in problems
     }
 
+    awaited = {
+        key: {name.removeprefix(AWAITS) for name in names if name.startswith(AWAITS)}
+        for key, names in effects.items()
+    }
+
+    def is_withheld_for(problem: Problem, other: Problem) -> bool:
+        ids = awaited[id(problem)] if other is not problem else ()
+        return bool(ids) and any(finding.id in ids for finding in other.findings)
+
     def waits_for(problem: Problem, other: Problem) -> bool:
+        if is_withheld_for(problem, other) or is_withheld_for(other, problem):
+            return is_withheld_for(problem, other)
         if nodes[id(problem)].isdisjoint(nodes[id(other)]):
             return False
         # Such an outage has no repair but that of its servers.
@@ -146,8 +163,10 @@ def _order_by_node(
         return is_broken and starts[id(other)] < starts[id(problem)]
 
     for problem in problems:
-        if starts[id(problem)] > Start.NOTHING or Effect.STOPS_NODE in effects[id(problem)]:
+        key = id(problem)
+        if starts[key] > Start.NOTHING or Effect.STOPS_NODE in effects[key] or awaited[key]:
             problem.prerequisites = [other for other in problems if waits_for(problem, other)]
+            problem.is_deferred = any(is_withheld_for(problem, other) for other in problems)
     return put_prerequisites_first(problems, waits_for)
 
 

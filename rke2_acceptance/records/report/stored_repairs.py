@@ -25,6 +25,7 @@ from rke2_acceptance.records.applylog.legacy_text import (
 from rke2_acceptance.records.applylog.record import GateRecord, dict_or_empty, list_or_empty
 from rke2_acceptance.records.applylog.state.drills import UNDO_SUFFIX
 from rke2_acceptance.records.applylog.step_effects import (
+    AWAITS,
     EFFECTS,
     WARNING_EFFECTS,
     serialize_effects,
@@ -121,7 +122,8 @@ def _omit_risky_hints(messages: Sequence[Any], effects: Sequence[Any]) -> list[s
 
 def _is_risky(effects: Any) -> bool:
     """Return whether a step with these logged effects may have become unsafe."""
-    return any(name not in _SHOWN_EFFECTS for name in list_or_empty(effects))
+    names = (name for name in list_or_empty(effects) if not str(name).startswith(AWAITS))
+    return any(name not in _SHOWN_EFFECTS for name in names)
 
 
 def _hide_in_repair(row: Mapping[str, Any]) -> dict[str, Any]:

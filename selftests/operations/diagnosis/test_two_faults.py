@@ -5,10 +5,11 @@
 
 import pytest
 
-from rke2_acceptance.cluster.queries.findings import Finding
+from rke2_acceptance.cluster.queries.findings import Finding, Fix, Urgency
 from rke2_acceptance.cluster.queries.results import ParseError
+from rke2_acceptance.common.findings.repairs import Effect
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
-from rke2_acceptance.components.etcd.clusters import EtcdClusters
+from rke2_acceptance.components.etcd.clusters import MAY_DROP_MEMBER, EtcdClusters
 from rke2_acceptance.components.etcd.start_hazards import ServerStarts
 from rke2_acceptance.operations.diagnosis import stop_obstacles
 from rke2_acceptance.operations.diagnosis.occasion import Occasion
@@ -16,13 +17,15 @@ from rke2_acceptance.operations.diagnosis.repair_filter import filter_findings
 from rke2_acceptance.operations.disruption import assessment
 from rke2_acceptance.operations.disruption.model import Question
 from rke2_acceptance.operations.health.checks.resources import Resources
-from rke2_acceptance.operations.health.registry import list_failures_before_stop
+from rke2_acceptance.operations.health.registry import WITH_HEALTH, list_failures_before_stop
 from rke2_acceptance.procedures.rolls.events import EventType, RollKind
 from selftests.operations.diagnosis.test_server_rules import (
     AGENT,
+    BRING_UP,
     CORRECTION,
     FIRST,
     OBSTACLES,
+    ONLY_FIRST,
     RESTART,
     SECOND,
     START,
@@ -36,14 +39,40 @@ from selftests.operations.diagnosis.test_server_rules import (
     shared_lab,  # noqa: F401
     stop,
 )
-from selftests.operations.health.harness import fault
+from selftests.operations.health.harness import fault, merge
 
 pytestmark = pytest.mark.thorough
 
 SERVERS = (FIRST, SECOND, THIRD)
-WITH_HEALTH = Occasion(list_failures=list_failures_before_stop)
 ALL_STOPPED = [change for name in SERVERS for change in stop(name)]
 SET_SERVER = configure(FIRST, "server: https://10.72.0.23:9345")
+DEFRAGMENT = Fix("Defragment etcd.", Effect.CHANGES_ETCD_ITSELF)
+REJOIN = Fix("Move the database aside.", Effect.DELETES, requires=MAY_DROP_MEMBER)
+DELETE_POD = Fix("Delete the pod.", Effect.STOPS, Effect.REPLACES_PODS)
+RELOAD = Fix("Reload keepalived.", Effect.STOPS, Effect.STOPS_KEEPALIVED)
+POD_RULE = {
+    "apiGroups": [""],
+    "apiVersions": ["v1"],
+    "operations": ["CREATE"],
+    "resources": ["pods"],
+}
+
+
+def add_dead_webhook(**fields):
+    """Return a webhook for new pods, whose Service does not exist."""
+    webhook = {
+        "name": "pods.mesh.example",
+        "sideEffects": "None",
+        "admissionReviewVersions": ["v1"],
+        "clientConfig": {"service": {"namespace": "default", "name": "hook"}},
+        "rules": [POD_RULE],
+    }
+    return merge("MutatingWebhookConfiguration", {"webhooks": [webhook | fields]}, name="mesh")
+
+
+def exclude_namespace(name):
+    expression = {"key": "kubernetes.io/metadata.name", "operator": "NotIn", "values": [name]}
+    return {"namespaceSelector": {"matchExpressions": [expression]}}
 
 
 def add_file(node, name):
@@ -184,6 +213,74 @@ def test_a_stop_waits_only_for_an_urgent_and_harmless_repair(lab, fault_there, n
     if check:
         assert f"`rke2-acceptance health {check}`" in printed[1]
         assert "waiver" in printed[1]
+
+
+@pytest.mark.parametrize(
+    ("fault_there", "step", "waits"),
+    [
+        (fault("disk-full", host=THIRD), REJOIN, True),
+        (fault("disk-full", host=THIRD), DEFRAGMENT, True),
+        (fault("disk-full", host=AGENT), REJOIN, False),
+        (fault("encryption", node=FIRST, stage="reencrypt_active"), REJOIN, False),
+    ],
+)
+def test_a_change_of_etcd_waits_for_the_hosts_of_the_servers(lab, fault_there, step, waits):
+    lab.apply(*stop(SECOND), fault_there)
+    printed = advise(lab, [step], SECOND, WITH_HEALTH)
+    assert (step not in printed) is waits
+    assert ("`rke2-acceptance health H11`" in " ".join(printed)) is waits
+
+
+def test_a_server_does_not_join_while_etcd_is_full(lab):
+    lab.apply(*stop(SECOND), fault("etcd-alarm", alarm="NOSPACE"))
+    assert advise(lab, [REJOIN], SECOND)[0].startswith("Do not let this server join again yet")
+    assert advise(lab, [DEFRAGMENT], SECOND) == (DEFRAGMENT,)
+
+
+def test_the_repair_of_an_outage_of_etcd_does_not_wait(lab):
+    lab.apply(fault("disk-full", host=THIRD))
+    full = Finding("is full", where="etcd", urgency=Urgency.CLUSTER_DOWN, fix=[DEFRAGMENT])
+    assert filter_findings([full], create_context(lab), occasion=WITH_HEALTH) == [full]
+
+
+@pytest.mark.parametrize(
+    ("fields", "waits"),
+    [
+        ({}, True),
+        ({"rules": [POD_RULE | {"operations": ["*"], "resources": ["*"]}]}, True),
+        (exclude_namespace("mesh"), True),
+        (exclude_namespace("kube-system"), False),
+        ({"failurePolicy": "Ignore"}, False),
+        ({"rules": [POD_RULE | {"resources": ["services"]}]}, False),
+        ({"rules": [POD_RULE | {"operations": ["UPDATE"]}]}, False),
+        ({"objectSelector": {"matchLabels": {"mesh": "on"}}}, False),
+        ({"matchConditions": [{"name": "never", "expression": "false"}]}, False),
+    ],
+)
+def test_a_pod_is_not_deleted_while_a_webhook_would_refuse_the_next_one(lab, fields, waits):
+    lab.apply(add_dead_webhook(**fields))
+    printed = advise(lab, [DELETE_POD], AGENT, WITH_HEALTH)
+    assert (DELETE_POD not in printed) is waits
+    assert ("failurePolicy to Ignore" in " ".join(printed)) is waits
+
+
+def test_keepalived_is_left_alone_only_on_the_last_holder_of_the_vip(lab):
+    lab.apply(fault("keepalived-stopped", node=SECOND))
+    assert advise(lab, [RELOAD], FIRST) == (RELOAD,)
+    change(lab, fault("keepalived-stopped", node=THIRD))
+    warning, way_on = advise(lab, [RELOAD], FIRST)
+    assert warning.startswith(f"Leave keepalived on {FIRST} alone")
+    assert "on another server" in way_on
+    assert advise(lab, [RELOAD], SECOND) == (RELOAD,)
+    change(lab, fault("vip-nowhere"))
+    assert advise(lab, [RELOAD], FIRST) == (RELOAD,)
+
+
+def test_the_first_server_of_a_bring_up_needs_no_standby(lab):
+    for name in (SECOND, THIRD):
+        lab.apply(fault("keepalived-stopped", node=name), remove_database(name))
+    lab.apply(*ONLY_FIRST)
+    assert advise(lab, [RELOAD], FIRST, BRING_UP) == (RELOAD,)
 
 
 def test_health_is_not_asked_again_about_the_node_of_a_roll(lab):

@@ -7,6 +7,7 @@ from rke2_acceptance.components.ceph.network.ping import (
     check_monitors_reply_to_ping,
     explain_lost_pings,
 )
+from selftests.operations.health.harness import merge, reply
 from selftests.records.report import test_gate_causes
 from selftests.records.report.test_gate_causes import TWO_HOLDERS, get_text
 
@@ -46,3 +47,49 @@ def test_the_return_route_is_blamed_only_if_the_gateway_gets_a_reply(shared_lab,
     pings = Pings(shared_lab.cluster, shared_lab.client)
     findings = check_monitors_reply_to_ping(pings.to_monitors.refresh(), shared_lab.cluster)
     assert ("lacks the return route" in explain_lost_pings(findings, pings)[0]) is is_blamed
+
+
+@pytest.mark.thorough
+def test_a_renamed_host_whose_old_node_remains_has_one_card(run_gates):
+    alias = {"node-stranger": {"name": "rke-cp03.site.example", "address": "10.72.0.23"}}
+    silent = {"node-ready": {"node": "rke-cp03", "status": "Unknown"}}
+    (card,) = run_gates(["C.4", "E.3"], alias, silent)
+    assert "registered under the name `rke-cp03.site.example`" in card.headline
+
+
+@pytest.mark.thorough
+def test_a_gate_without_a_quorum_names_every_server_that_is_down(run_gates):
+    members = [{"etcd-member-down": name} for name in (SERVER, "rke-cp03")]
+    cards = run_gates(["C.4"], *members, {"server-stopped": "rke-cp03"})
+    assert {card.headline.partition(":")[0] for card in cards} == {SERVER, "rke-cp03"}
+
+
+@pytest.mark.thorough
+def test_a_keepalived_that_rejects_its_configuration_has_one_card(run_gates):
+    rejected = reply("rke-cp01", "keepalived -t -f", rc=4, stderr="interface eth0 doesn't exist\n")
+    (card,) = run_gates(["B.2", "B.7"], {"keepalived-failed": "rke-cp01"}, changes=[rejected])
+    assert "doesn't exist" in card.headline
+    assert (
+        len(run_gates(["B.2", "B.7"], {"keepalived-stopped": "rke-cp01"}, changes=[rejected])) == 2
+    )
+
+
+@pytest.mark.thorough
+@pytest.mark.parametrize(("other", "count"), [("gearbox", 1), ("belt", 2)])
+def test_workloads_with_the_same_fatal_line_share_a_card(run_gates, other, count):
+    faults = []
+    for label, part in ("k8s-app=hubble-relay", "gearbox"), ("app=rke2-metrics-server", other):
+        log = {"label": label, "text": f"panic: the {part} is jammed"}
+        faults += [{"pods-crash-loop": {"label": label}}, {"pod-log": log}]
+    cards = run_gates(["D2.relay", "D2.metrics"], *faults)
+    assert len(cards) == count
+    assert sum("hubble-relay-" in line for card in cards for line in card.rows["diagnose"]) == 1
+
+
+@pytest.mark.thorough
+def test_a_credential_that_works_is_not_replaced_for_one_application(run_gates):
+    condition = {"type": "ComparisonError", "message": "authentication required"}
+    status = {"status": {"sync": {"status": "Unknown"}, "conditions": [condition]}}
+    application = merge("Application", status, namespace="argocd", name="web")
+    (card,) = run_gates(["G.5", "G.6"], "gitops-child-application", changes=[application])
+    assert "the Application's `project`" in card.rows["fix"][0]

@@ -2,6 +2,7 @@
 
 import json
 import re
+from itertools import combinations
 from pathlib import Path
 
 import pytest
@@ -13,6 +14,7 @@ from rke2_acceptance.common.findings.repairs import Effect
 from rke2_acceptance.operations.health.policy import merge_findings
 from rke2_acceptance.records.report.findings import _build_hint_rows
 from rke2_acceptance.session.rolls.health import _report
+from selftests.operations.diagnosis.test_two_faults import add_dead_webhook
 from selftests.operations.health.core.test_cards import cards_of
 from selftests.operations.rolls.before.test_health_gates import accept_as_printed
 from selftests.passed import CONTROL_PLANES, WORKERS
@@ -131,11 +133,67 @@ def test_a_start_that_also_changes_etcd_comes_after_the_other_faults_of_its_node
     assert list_codes(start, DEAD_API) == ["H35.not-ready", "H24.stopped"]
 
 
-def run_health(tmp_path, faults, *arguments, **environment):
+def test_a_card_whose_step_is_withheld_follows_the_card_of_the_reason():
+    notice = Fix("Not yet.", Effect.HARMLESS)
+    waiting = build_start(code="H10.member").copy_with(fix=(notice,))
+    full = Finding("is full", code="H11.disk", where="rke-cp03", urgency=Urgency.NODE_DOWN)
+    assert list_codes(waiting, full) == ["H10.member", "H11.disk"]
+    notice.awaits = full.id
+    assert list_codes(waiting, full) == ["H11.disk", "H10.member"]
+
+
+def run_health(tmp_path, faults, *arguments, objects=(), **environment):
     scenario = tmp_path / "night.yaml"
-    scenario.write_text(json.dumps({"name": "a night", "faults": faults}))
+    scenario.write_text(json.dumps({"name": "a night", "faults": faults, "objects": objects}))
     options = ["--lab", f"--reports={tmp_path}/reports", f"--scenario={scenario}"]
     return suite("-m", "health", *arguments, *options, **environment).screen
+
+
+def damage(node):
+    panic = "panic: freepages: failed to get all reachable pages (page 7: multiple references)\n"
+    return [{"etcd-member-down": node}, {"start-fails": {"node": node, "etcd": panic}}]
+
+
+FAULTS = {
+    "damaged member": damage("rke-cp02"),
+    "full disk": [{"disk-full": {"host": "rke-cp03"}}],
+    "full etcd": [{"etcd-alarm": "NOSPACE"}, {"etcd-fills": 100}],
+    "dead webhook": [],
+    "no CiliumNode": [{"ciliumnode-missing": "rke-platform02"}],
+    "no standby": [{"keepalived-stopped": name} for name in CONTROL_PLANES[1:]],
+    "wrong holder setting": [{"keepalived-nopreempt": "rke-cp01"}],
+}
+WITHHELD_STEPS = {
+    ("damaged member", "full disk"): "take a snapshot on another server",
+    ("dead webhook", "no CiliumNode"): "restart the node's Cilium pod",
+    ("no standby", "wrong holder setting"): "re-run the keepalived role",
+}
+"""The pairs in which one fault makes a step for the other dangerous. CI runs only these."""
+
+
+@pytest.mark.thorough
+@pytest.mark.parametrize(
+    "pair",
+    [
+        pytest.param(pair, marks=() if pair in WITHHELD_STEPS else pytest.mark.extended)
+        for pair in combinations(FAULTS, 2)
+    ],
+    ids=" and ".join,
+)
+def test_the_first_card_of_two_faults_has_a_step_that_can_be_taken(tmp_path, pair):
+    faults = [fault for name in pair for fault in FAULTS[name]]
+    objects = add_dead_webhook()["objects"] if "dead webhook" in pair else []
+
+    screen = run_health(tmp_path, faults, objects=objects)
+
+    _, first, *_ = re.split(r"(?m)^(?:FAIL|UNKNOWN)  ", screen)
+    assert re.search(r"(?m)^  (fix|diagnose) ", first), screen
+    assert "repeat this check" not in " ".join(first.split()), screen
+    # A busy machine also prints progress lines.
+    assert len(re.sub(r"(?m)^ *querying .*\n", "", screen).splitlines()) <= 45, screen
+    if step := WITHHELD_STEPS.get(pair):
+        assert step not in " ".join(screen.split())
+        assert "to see the rest of the repair" in " ".join(screen.split())
 
 
 @pytest.mark.thorough

@@ -81,12 +81,14 @@ class DisruptiveRepair(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
         effects: What the steps do.
         requires: What must have been measured for the steps to be printed.
         otherwise: What to do instead.
+        edits: How the steps change RKE2's settings, if they do.
     """
 
     steps: str
     effects: frozenset[Effect]
     requires: tuple[Precondition, ...]
     otherwise: str = ""
+    edits: Edit | None = None
 
 
 class Patterns:
@@ -190,7 +192,13 @@ class KnownCause(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
             steps.append(Fix(self.restart.format_map(names), Effect.STOPS_NODE))
         if rest := self.disruptive:
             steps += (
-                Fix(line, *rest.effects, requires=rest.requires, otherwise=rest.otherwise)
+                Fix(
+                    line,
+                    *rest.effects,
+                    requires=rest.requires,
+                    otherwise=rest.otherwise,
+                    edits=rest.edits,
+                )
                 for line in rest.steps.format_map(names).splitlines()
             )
         return tuple(steps)

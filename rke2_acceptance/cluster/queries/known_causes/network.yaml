@@ -15,7 +15,7 @@ cni-token:
   source: projectcalico/calico#9428
   disruptive:
     steps: Delete the pod of the quoted plugin (canal, calico-node or multus) on that node only. Its replacement writes a new token.
-    effects: [stops]
+    effects: [stops, replaces-pods]
     requires: [pod-lacks-network, cni-pod-is-replaceable]
 host-iptables-missing:
   match: ['"ip6?tables": executable file not found']

@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
+from collections.abc import Mapping
 from typing import ClassVar, Final
 
 from msgspec import field
 
-from rke2_acceptance.cluster.queries.kube.model import Object, Reference, Status, Struct
+from rke2_acceptance.cluster.queries.kube.model import Object, Reference, Selector, Status, Struct
 
 _ADMISSION: Final = "/apis/admissionregistration.k8s.io/v1"
 
@@ -105,12 +106,51 @@ class _Backend(Struct, frozen=True):
     ca_bundle: str = ""
 
 
+class _Rule(Struct, frozen=True):
+    api_groups: tuple[str, ...] = ()
+    operations: tuple[str, ...] = ()
+    resources: tuple[str, ...] = ()
+    scope: str = "*"
+
+    @property
+    def matches_new_pods(self) -> bool:
+        """Return whether the rule covers the creation of pods."""
+        return self.scope != "Cluster" and all(
+            {"*", *names}.intersection(values)
+            for names, values in (
+                ([""], self.api_groups),
+                (["CREATE"], self.operations),
+                (["pods", "*/*"], self.resources),
+            )
+        )
+
+
 class Webhook(Struct, frozen=True):
     """One admission webhook of a configuration."""
 
     name: str
     client_config: _Backend = _Backend()
     failure_policy: str = "Fail"
+    rules: tuple[_Rule, ...] | None = None
+    namespace_selector: Selector | None = None
+    object_selector: Selector | None = None
+    match_conditions: tuple[Struct, ...] | None = None
+
+    def matches_pods_in(self, namespace_labels: Mapping[str, str]) -> bool:
+        """Return whether it is known to be called for a new pod that has not opted in or out."""
+        selections = (
+            (self.namespace_selector, namespace_labels),
+            (self.object_selector, dict[str, str]()),
+        )
+        return (
+            any(rule.matches_new_pods for rule in self.rules or ())
+            and not self.match_conditions
+            and all(
+                expression.matches(labels)
+                for selector, labels in selections
+                for expression in (selector.expressions if selector else ())
+            )
+        )
 
 
 class ValidatingWebhooks(Object, frozen=True):

@@ -255,7 +255,7 @@ H17.sandbox:
   repair: >-
     If the token is rejected, restart the CNI's pod on that node. Otherwise correct the error in
     that pod's log.
-  effects: [stops]
+  effects: [stops, replaces-pods]
 
 H18.no-leader:
   policy: []

@@ -16,7 +16,7 @@ H24.configuration:
   repair: >-
     Correct keepalived's configuration or the inventory. Reload keepalived on one server at a time,
     and on the VIP's holder last.
-  effects: [stops, starts]
+  effects: [stops, stops-keepalived, starts]
 
 H24.stopped:
   policy: [caused-by-restart]
@@ -59,7 +59,7 @@ H25.addresses:
   meaning: A node is running out of pod addresses. When none are left, new pods cannot start.
   limit: It fails at {pod_addresses_used_percent} % in use.
   repair: Move pods to other nodes.
-  effects: [stops]
+  effects: [stops, replaces-pods]
 
 H25.identities:
   policy: []
@@ -99,7 +99,7 @@ H25.node:
   repair: >-
     Make sure that cilium-operator runs, and then restart the node's Cilium pod to recreate the
     CiliumNode.
-  effects: [stops]
+  effects: [stops, replaces-pods]
 
 H25.node-address:
   policy: []
@@ -110,7 +110,7 @@ H25.node-address:
   repair: >-
     If the Node has the right address, restart the node's Cilium pod, so that the agent copies it
     again. Otherwise correct the node's `node-ip` first.
-  effects: [stops]
+  effects: [stops, replaces-pods]
 
 H25.pod-cidr:
   policy: []

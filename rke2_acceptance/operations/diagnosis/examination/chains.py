@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+import re
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Final
 
 import msgspec
 
 from rke2_acceptance.cluster.queries.findings import Finding, Fix, Level
+from rke2_acceptance.cluster.queries.known_causes import load_known_lines, normalize_line
 from rke2_acceptance.cluster.queries.results import ParseError
 from rke2_acceptance.common.findings.repairs import Effect, Precondition
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
@@ -38,6 +40,7 @@ from rke2_acceptance.records.applylog.explanations import Explanation
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Sequence
 
+    from rke2_acceptance.cluster.inventory.cluster import Node
     from rke2_acceptance.operations.diagnosis.examination.object_reader import ObjectReader
 
 MAX_SUBJECTS: Final = 50
@@ -178,6 +181,9 @@ class ObjectExaminer:
         )
         advice = adapt_commands(advice, ctx.cluster)
         mentioned = list_mentioned_nodes(ctx.cluster, (quote.line.quote for quote in quotes))
+        for node in map(ctx.cluster.node, mentioned):
+            if node.name != end.host and any(_fails_to_reach(quote, node) for quote in quotes):
+                notes.append(f"{node.address} is the address of {node.name}")
         return Explanation(
             sanitize(end.label, _MAX_TEXT_LENGTH),
             logged=_sanitize(f"{quote.source}: {quote.line.quote}" for quote in quotes),
@@ -201,6 +207,13 @@ def _examine_subject(reader: ObjectReader, subject: Subject) -> Step | None:
     if subject.kind is Kind.COMPONENT:
         return component_steps.examine_component(reader, subject.name, subject.detail)
     return _EXAMINERS[subject.kind](reader, subject.name)
+
+
+def _fails_to_reach(quote: Quote, node: Node) -> bool:
+    """Return whether the line reports a failed connection to the node's address."""
+    text = normalize_line(quote.line.quote)
+    has_address = re.search(rf"(?<![\w.]){re.escape(str(node.address))}\]?:\d+(?!\d|->)", text)
+    return bool(has_address) and load_known_lines().connection_errors.matches(text)
 
 
 def _select_recurring(chain: Sequence[Step], visited: Sequence[Step]) -> list[Quote]:

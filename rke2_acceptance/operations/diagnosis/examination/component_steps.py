@@ -51,6 +51,7 @@ _DNS_SERVER: Final = re.compile(r".*[/-](core|kube-)dns")
 _JOURNAL_FORMAT: Final = "json --all --output-fields=MESSAGE"
 _KEEPALIVED_EXIT: Final = re.compile(
     r"^Stopped|process exited|Failed with result|unmet condition|Condition check|Deactivated"
+    r"|exited with permanent error"
 )
 _KEEPALIVED_EXIT_LINES: Final = 5
 

@@ -76,11 +76,16 @@ class Causes:
     by_name: dict[str, Finding] = field(default_factory=dict)
     absent_nodes: set[str] = field(default_factory=set)
 
-    def add(self, finding: Finding, *names: str, symptom_of: Sequence[str] = ()) -> None:
-        """Add a fault under these names, as a symptom of the first listed cause that is present."""
+    def add(
+        self, finding: Finding, *names: str, symptom_of: Sequence[str] = (), of_all: bool = False
+    ) -> None:
+        """Add a fault under these names, as a symptom of the first listed cause that is present.
+
+        With `of_all`, the listed causes are ids, and lead to the fault only together.
+        """
         deeper = self.find(symptom_of)
         links = (deeper.id,) if deeper else tuple(filter(is_shown_by_gate, symptom_of))
-        finding = finding.copy_with(symptom_of=links)
+        finding = finding.copy_with(symptom_of=tuple(symptom_of) if of_all else links)
         for name in (finding.id, *names):
             self.by_name.setdefault(name, finding)
 
@@ -90,8 +95,8 @@ class Causes:
 
     def list_chain(self, finding: Finding) -> list[Finding]:
         """Return the fault and those that lead to it, the deepest last."""
-        deeper = self.find(finding.symptom_of)
-        return [finding, *(self.list_chain(deeper) if deeper else ())]
+        deeper = filter(None, map(self.by_name.get, finding.symptom_of))
+        return [finding, *(fault for cause in deeper for fault in self.list_chain(cause))]
 
 
 @dataclass(frozen=True, slots=True)
@@ -298,7 +303,7 @@ def _add_api_cause(causes: Causes, cluster: Cluster, host: _HostState) -> None:
         hint=Diagnose(f"on {name}: {log}\non {name}: {format_log_command(host.node, Log.JOURNAL)}"),
     )
     names = (Cause.API_DOWN.on(name), Cause.QUERY_FAILS.on(name))
-    causes.add(finding, *names, symptom_of=lost_members)
+    causes.add(finding, *names, symptom_of=lost_members, of_all=True)
 
 
 def _describe_unready_api(readyz: Readyz | Unknown | None) -> str:
@@ -346,18 +351,24 @@ def _add_registration_cause(
     *,
     has_formed: bool,
 ) -> None:
-    """Add the fault of a node that has no Node object."""
+    """Add the fault of a node that has no Node object, or reports under another name."""
     name = host.node.name
-    if isinstance(registered, Unknown) or name in registered.names:
+    if isinstance(registered, Unknown):
         return
+    # The Node with the earlier name stays until someone deletes it.
+    silent = {node.name for node in registered.nodes if node.ready_status == "Unknown"}
     aliases = [
         sanitize(alias, _MAX_TEXT_LENGTH)
         for alias, node in find_aliases(registered.nodes, cluster).items()
         if node.name == name
+        if name not in registered.names or (name in silent and alias not in silent)
     ]
     if aliases and not causes.find([Cause.API_DOWN.on(name)]):
-        finding = build_renamed_finding(host.node, aliases[0])
-        causes.add(finding, Cause.UNREGISTERED.on(name), Cause.UNREGISTERED.on(aliases[0]))
+        names = [Cause.UNREGISTERED.on(name), Cause.UNREGISTERED.on(aliases[0])]
+        names += [Cause.RKE2_DOWN.on(name)] if name in silent else []
+        causes.add(build_renamed_finding(host.node, aliases[0]), *names)
+        return
+    if name in registered.names:
         return
     node_names = sanitize(", ".join(sorted(registered.names)), _MAX_TEXT_LENGTH) or "no node"
     unit = host.rke2.name if isinstance(host.rke2, Unit) else "'rke2-*'"
@@ -411,7 +422,7 @@ def _add_keepalived_cause(causes: Causes, ctx: Context, host: _HostState) -> Que
     elif is_site:
         step = (
             "If its journal shows a wrong setting, correct the keepalived role's variables. "
-            f"In either case, apply the role again. {_NO_HAND_EDITS}"
+            f"In either case, apply the role to that server again. {_NO_HAND_EDITS}"
         )
     else:
         step = f"Correct what its journal reports, and then run {start} there."
@@ -424,7 +435,9 @@ def _add_keepalived_cause(causes: Causes, ctx: Context, host: _HostState) -> Que
         fix=[Fix(step, Effect.STARTS)],
         cause=_get_unit_cause(unit),
     )
-    causes.add(finding, symptom_of=[Cause.RKE2_ABSENT.on(name)])
+    # keepalived exits if it cannot use its configuration, which that gate then reports.
+    rejected = [f"B.7 {name}"] if unit.result == "exit-code" else []
+    causes.add(finding, symptom_of=[Cause.RKE2_ABSENT.on(name), *rejected])
 
 
 def _add_endpoint_cause(causes: Causes, cluster: Cluster, vip: VipStatus | Unknown | None) -> None:

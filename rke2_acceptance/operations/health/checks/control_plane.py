@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Final
 from rke2_acceptance.cluster.queries.context import Measurement, node_cause
 from rke2_acceptance.cluster.queries.findings import Finding, Fix, Level, Urgency
 from rke2_acceptance.cluster.queries.kube.lists import get_endpoints, get_nodes, get_objects
+from rke2_acceptance.cluster.queries.kube.namespaces import NamespaceObject
 from rke2_acceptance.cluster.queries.kube.nodes import Lease
 from rke2_acceptance.cluster.queries.kube.services import (
     ApiService,
@@ -38,7 +39,7 @@ from rke2_acceptance.operations.health.checks.webhook_calls import check_calls
 from rke2_acceptance.operations.health.leases import get_read_time, observe_renewals
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator
+    from collections.abc import Iterable, Iterator
 
     from rke2_acceptance.cluster.queries.kube.model import Reference
     from rke2_acceptance.operations.health.context import HealthContext
@@ -116,16 +117,41 @@ def _shorten_host_name(host: str) -> str:
 @needs_api
 def check_webhooks(ctx: HealthContext) -> Iterator[Finding]:
     """Yield the admission webhooks that the API server cannot call, or soon cannot trust."""
-    endpoints = get_endpoints(ctx)
+    webhooks = _list_webhooks(ctx)
+    ctx.record(Measurement("webhooks", len(webhooks)))
+    for kind, name, webhook in webhooks:
+        if webhook.client_config.ca_bundle:
+            yield from ctx.isolate(str(name), _check_ca_bundle(ctx, kind, name, webhook))
+    yield from _check_backends(ctx, [(name, webhook) for _, name, webhook in webhooks])
+
+
+def check_pod_webhooks(ctx: HealthContext) -> Iterator[Finding]:
+    """Yield the webhooks that cannot be called, and so refuse new pods in kube-system."""
+    namespaces = {item.name: item.metadata.labels for item in get_objects(ctx, NamespaceObject)}
+    labels = namespaces.get("kube-system", {})
     webhooks = [
+        (name, hook) for _, name, hook in _list_webhooks(ctx) if hook.matches_pods_in(labels)
+    ]
+    yield from _check_backends(ctx, webhooks)
+
+
+def _list_webhooks(ctx: HealthContext) -> list[tuple[str, Reference, Webhook]]:
+    """Return each webhook after the resource and the name of its configuration."""
+    return [
         (kind.path.rpartition("/")[2], configuration.metadata, webhook)
         for kind in (ValidatingWebhooks, MutatingWebhooks)
         for configuration in get_objects(ctx, kind)
         for webhook in configuration.webhooks
     ]
-    ctx.record(Measurement("webhooks", len(webhooks)))
+
+
+def _check_backends(
+    ctx: HealthContext, webhooks: Iterable[tuple[Reference, Webhook]]
+) -> Iterator[Finding]:
+    """Yield the required webhooks that have no ready endpoint, or whose calls fail."""
+    endpoints = get_endpoints(ctx)
     served = []
-    for kind, name, webhook in webhooks:
+    for name, webhook in webhooks:
         service = webhook.client_config.service
         backends = endpoints.get(str(service), [])
         is_required = webhook.failure_policy != "Ignore"
@@ -142,8 +168,6 @@ def check_webhooks(ctx: HealthContext) -> Iterator[Finding]:
             )
         elif is_required:
             served.append((name, webhook))
-        if webhook.client_config.ca_bundle:
-            yield from ctx.isolate(str(name), _check_ca_bundle(ctx, kind, name, webhook))
     if served:
         yield from check_calls(ctx, served)
 

@@ -328,7 +328,8 @@ def _attach_causes(ctx: HealthContext, findings: Iterable[Finding]) -> Iterator[
             yield finding
         else:
             cause = etcd_member_cause(name) if name in servers else "etcd members"
-            causes = (*list_etcd_outage_causes(name), *_list_member_causes(others))
+            # The member that is reported explains the report better than the reporter's own faults.
+            causes = (*_list_member_causes(others), *list_etcd_outage_causes(name))
             yield finding.copy_with(cause=cause, symptom_of=causes)
 
 

@@ -152,6 +152,14 @@ def check_memory(ctx: HealthContext, node: Node) -> Iterator[Finding]:
             urgency=Urgency.NODE_DOWN,
             expected=f"expected at least {limit:g} %",
             diagnose=(f"on {node.name}: ps -eo rss,pid,comm --sort=-rss | head",),
+            fix=(
+                Fix(
+                    "Move workloads to other nodes, or give the largest ones memory limits.",
+                    Effect.STOPS,
+                    Effect.REPLACES_PODS,
+                ),
+                Fix("Adding memory to the node also helps.", Effect.HARMLESS),
+            ),
             cause=causes.memory_cause(node.name),
         )
 

@@ -6,6 +6,7 @@ import re
 from datetime import timedelta
 from typing import TYPE_CHECKING, Final
 
+from rke2_acceptance.cluster.queries.context import node_cause
 from rke2_acceptance.cluster.queries.finding_catalog import list_shown_repair_steps
 from rke2_acceptance.cluster.queries.findings import Finding, Level
 from rke2_acceptance.common.messages.text import format_count, format_first_names
@@ -21,7 +22,11 @@ from rke2_acceptance.records.report.evidence_order import (
     list_logged_effects,
     put_prerequisites_first,
 )
-from rke2_acceptance.records.report.explanations import explain_health_rows
+from rke2_acceptance.records.report.explanations import (
+    NO_SUSPECT,
+    explain_health_rows,
+    remove_source,
+)
 from rke2_acceptance.records.report.findings import unique_nonempty
 from rke2_acceptance.records.report.problems import Problem, group_by_cause
 from rke2_acceptance.records.report.related_warnings import format_warnings_about
@@ -106,6 +111,7 @@ def build_health_cards(
                 {label: list(map(to_single_line, lines)) for label, lines in rows.items() if lines},
                 records=[by_check[check] for check in checks if check in by_check],
                 is_health=True,
+                is_deferred=problem.is_deferred,
             )
         )
     return cards
@@ -130,13 +136,16 @@ def _list_checks(problem: Problem) -> list[str]:
 
 
 def _describe_problems(
-    problems: Iterable[Problem], records: Collection[GateRecord], *, is_stored: bool
+    problems: Sequence[Problem], records: Collection[GateRecord], *, is_stored: bool
 ) -> list[_Described]:
-    """Return each problem with its rows. The same problem on several nodes becomes one."""
+    """Return each problem with its rows. The same problem in several places becomes one."""
     groups: dict[object, list[_Described]] = {}
+    mains = [problem.main for problem in problems]
+    with_card = {main.where for main in mains if main.cause == node_cause(main.where)}
     for index, problem in enumerate(problems):
         rows = _build_rows(problem, is_stored=is_stored)
-        rows = explain_health_rows(rows, [*problem.findings, *problem.symptoms], records)
+        findings = [*problem.findings, *problem.symptoms]
+        rows = explain_health_rows(rows, findings, records, with_card - {problem.main.where})
         groups.setdefault(_get_merge_key(problem, rows) or index, []).append((problem, rows))
     described: list[_Described] = []
     for group in put_prerequisites_first(list(groups.values()), _has_prerequisite_in):
@@ -167,9 +176,14 @@ def _has_prerequisite_in(group: Iterable[_Described], others: Iterable[_Describe
 def _get_merge_key(problem: Problem, rows: dict[str, list[str]]) -> tuple[object, ...]:
     """Return a key that is equal if a node's problem differs from another's only in its node.
 
-    The key is empty for any other problem. A node whose repair is withheld keeps its own card.
+    Workloads have equal keys if they have the same suspect, quoted lines and repair. The key is
+    empty for any other problem. A node whose repair is withheld keeps its own card.
     """
     main = problem.main
+    suspects = rows.get("suspect", [NO_SUSPECT])
+    if "/" in main.where and rows.get("logged") and suspects not in ([], [NO_SUSPECT]):
+        quotes = map(remove_source, rows["logged"])
+        return (main.level, main.waived, *suspects, *quotes, *rows.get("fix", ()))
     if main.level is Level.UNKNOWN or "/" in main.where or not main.cause.endswith(main.where):
         return ()
     lines = (line for label in ("suspect", "logged", "fix") for line in rows.get(label, ()))
@@ -271,7 +285,7 @@ def _build_rows(
         names = format_first_names(unchecked, _MAX_NAMED_CHECKS)
         effects.append(f"{format_count(len(unchecked), 'check')} could not run completely: {names}")
     suspected = [line for line in main.details if line.startswith(SUSPECTED)]
-    shared, particular = _split_details([main, *peers])
+    shared, particular = _split_details([_add_details(row, problem) for row in (main, *peers)])
     steps = list_stored_steps(main) if is_stored else list_shown_repair_steps(main)
     return {
         "observed": [*shared, *_summarize(others, main), *particular],
@@ -280,6 +294,21 @@ def _build_rows(
         "diagnose": [] if main.waived else list(main.diagnose),
         "fix": [] if main.waived else list(steps),
     }
+
+
+def _add_details(finding: Finding, problem: Problem) -> Finding:
+    """Return the finding with the details of other checks that have made the same observation."""
+    key = (finding.where, finding.observed)
+    twins = [row for row in problem.findings if (row.where, row.observed) == key]
+    return (
+        finding.copy_with(
+            details=tuple(
+                unique_nonempty(line for row in (finding, *twins) for line in row.details)
+            )
+        )
+        if twins[1:]
+        else finding
+    )
 
 
 def _split_details(findings: Sequence[Finding]) -> tuple[list[str], list[str]]:

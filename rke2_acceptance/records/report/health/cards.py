@@ -278,6 +278,7 @@ def _build_rows(
     symptoms += [other for other in others if other.where == main.where and other.code in codes]
     others = [finding for finding in others if finding not in symptoms]
     effects = [line for line in _summarize(symptoms, main) if line not in main.headline]
+    further = [line for line in _summarize(others, main) if line not in main.headline]
     unchecked = unique_nonempty(
         finding.check for finding in everything if finding.level is Level.UNKNOWN
     )
@@ -288,7 +289,7 @@ def _build_rows(
     shared, particular = _split_details([_add_details(row, problem) for row in (main, *peers)])
     steps = list_stored_steps(main) if is_stored else list_shown_repair_steps(main)
     return {
-        "observed": [*shared, *_summarize(others, main), *particular],
+        "observed": [*shared, *further, *particular],
         "suspect": [line.removeprefix(SUSPECTED) for line in suspected],
         "effects": effects,
         "diagnose": [] if main.waived else list(main.diagnose),

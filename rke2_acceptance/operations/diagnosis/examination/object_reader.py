@@ -215,7 +215,7 @@ class ObjectReader:
         if not self.ctx.cluster.read_pod_logs:
             return "`health.read_pod_logs` is false"
         if not is_platform_namespace(self.ctx.cluster, pod.namespace):
-            return f"{pod.namespace} is not among `health.platform_namespaces`"
+            return f"{pod.namespace} is no namespace of the platform"
         return ""
 
     @without_traceback

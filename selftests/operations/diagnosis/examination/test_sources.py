@@ -204,7 +204,7 @@ def test_a_tenants_pod_is_not_read_even_if_it_is_named_like_a_component(lab):
         claim("data"),
         pod("acme-csi", running, namespace="default"),
     )
-    assert "is not among `health.platform_namespaces`" in str(rows)
+    assert "is no namespace of the platform" in str(rows)
     assert not list_log_requests(lab.requests)
 
 

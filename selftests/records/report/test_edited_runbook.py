@@ -77,6 +77,18 @@ def test_a_row_needs_all_of_its_gates(done):
     assert get_marks(done.decide("F2.e", "FAIL"))[PERFORMANCE] == "not met"
 
 
+def test_a_row_says_that_its_gate_has_passed_over_its_checks(done):
+    pass_gates(declare(done, EDGE), "edge.1", notes=["the test reached no assertion"])
+    assert "no check ran: edge.1" in render_signed_text(done)
+
+
+def test_an_approval_names_a_row_that_is_gone(done):
+    approve(pass_gates(declare(done, EDGE), "edge.1", "edge.2"))
+    assert list_changes(declare(done, build_phase("dsr", ""))) == [
+        f'"{INGRESS}" is no longer a row'
+    ]
+
+
 def test_a_removed_gate_meets_no_row(done):
     pass_gates(declare(done, build_phase("performance", INGRESS)), "edge.1", "edge.2")
     declare(done, build_phase("performance", INGRESS, removed_on="2026-12-01"))

@@ -10,8 +10,8 @@ from pathlib import Path
 import pytest
 
 from rke2_acceptance.procedures.gates import GATES, Phase, code
+from rke2_acceptance.procedures.gates.judgements import has_check
 from rke2_acceptance.procedures.gates.source_file import TESTS_DIR
-from rke2_acceptance.session.checks.assertion_tracing import AssertionTracer
 from rke2_acceptance.session.own_gates.inspection import list_mistakes
 from selftests.passed import pass_all_before
 from selftests.session.suite import log_lines, verdicts
@@ -176,15 +176,18 @@ def list_released_tests():
 def test_every_released_test_obeys_the_rules_for_an_edited_one():
     # A drill must have caused its fault instead, and a sign-off needs its statement.
     exempt = {gate.id for gate in GATES if gate.drill or gate.attested}
-    index, helpers = code.SourceIndex(), tuple(TESTS_DIR.glob("*.py"))
+    index, helpers = (
+        code.SourceIndex(),
+        tuple(set(TESTS_DIR.glob("*.py")) - {TESTS_DIR / "retries.py"}),
+    )
     tests = list(map(inspect.unwrap, list_released_tests()))
     assert len(tests) > len(GATES)
     for test, decorated in zip(tests, list_released_tests(), strict=True):
         path = Path(test.__code__.co_filename)
         function = index.get_functions(path)[test.__code__.co_firstlineno]
         assert not list(list_mistakes(index, function, path, helpers))
-        can_assert = AssertionTracer("").can_assert(test.__code__, test.__globals__)
-        assert can_assert or vars(decorated).get("rke2_gate") in exempt, test
+        is_judged = has_check(function, index.find_used(function, path, helpers))
+        assert is_judged or vars(decorated).get("rke2_gate") in exempt, test
 
 
 def edit_every_test(checkout):

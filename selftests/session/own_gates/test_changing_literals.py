@@ -13,7 +13,7 @@ from selftests.drills.outliving import UNCUT_COMMAND_LIMIT
 from selftests.drills.test_killed_workers import READ_ONLY, workers
 from selftests.passed import pass_all_before, pass_also
 from selftests.session.own_gates import round_counter
-from selftests.session.own_gates.test_changing_the_runbook import Checkout
+from selftests.session.own_gates.runbook_edits import Checkout
 from selftests.session.suite import log_lines, suite
 
 pytestmark = pytest.mark.thorough

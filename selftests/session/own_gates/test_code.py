@@ -5,6 +5,7 @@ import ast
 import pytest
 
 from rke2_acceptance.procedures.gates import code
+from rke2_acceptance.procedures.gates.judgements import find_always_true_assertion
 
 HELPER = """
 def read_mode(host):
@@ -128,7 +129,7 @@ def test_which_tests_are_generators(body, expected):
 )
 def test_an_assertion_that_is_always_true_is_refused(body, is_refused):
     function = ast.parse(f"def test():\n    {body}").body[0]
-    assert bool(code.find_always_true_assertion(function)) is is_refused
+    assert bool(find_always_true_assertion(function, ())) is is_refused
 
 
 @pytest.mark.parametrize(

@@ -168,6 +168,9 @@ GATES = """
 
     @gate("weak.fixture", on="server-1")
     def test_fixture(indirect): pass
+
+    @gate("weak.stated")
+    def test_stated(statement, cluster): cluster.name == "other"
 """
 
 
@@ -175,10 +178,10 @@ GATES = """
 def test_only_a_test_that_can_fail_passes(repository):
     repository.write(GATES)
     repository.write("def require(limit): assert (limit == 256, 'wrong')", "limits.py")
-    output = repository.run("runbook", status=1)
+    output = repository.run("runbook", "--attest=weak.stated=seen", "--operator=Ada", status=1)
     verdicts = repository.verdicts
     assert verdicts.pop("weak.fixture[server-1]") == "PASS"
-    assert list(verdicts.values()) == ["UNKNOWN"] * 3
+    assert list(verdicts.values()) == ["UNKNOWN"] * 4
     assert "runbook/limits.py:2 asserts a tuple" in output
 
 

@@ -1,5 +1,7 @@
 """`rke2-acceptance backup verify`: with a cluster it runs `pytest -m backup_verify`.
 
+It ignores `inventories/default.yaml`, so that a file can be verified while that cluster is down.
+
 PYTEST_DONT_REWRITE: the command imports this module before pytest starts.
 """
 

@@ -1,4 +1,10 @@
-"""Prepares a run that has only a kubeconfig: its credentials, its client and its cluster."""
+"""Prepares a run that has only a kubeconfig: its credentials, its client and its cluster.
+
+Such a run never binds the log to a cluster. A kubeconfig may have Rancher's CA, so the run cannot
+compute the cluster's identity, on which gates depend. Its checks use the UID of `kube-system`
+instead, which also keeps their history apart from that of runs with SSH. Each check declares the
+portions that it leaves out, so two runs can be compared by how much access they had.
+"""
 
 from __future__ import annotations
 

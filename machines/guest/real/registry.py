@@ -1,4 +1,9 @@
-"""A read-only image registry on the bastion, which serves the images that the lab has built."""
+"""A read-only image registry on the bastion, which serves the images that the lab has built.
+
+It answers for the names that a release asks for. Settings such as `runtime-image` would pin
+Kubernetes, so that installing another `rke2` would upgrade nothing and a rollback would roll
+nothing back.
+"""
 
 from __future__ import annotations
 

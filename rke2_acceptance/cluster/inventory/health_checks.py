@@ -1,4 +1,10 @@
-"""The id and the name of every health check. H23 and H28 are reserved for upgrades."""
+"""The id and the name of every health check. H23 and H28 are reserved for upgrades.
+
+A check is declared here, and its functions in health's registry. The inventory's waivers, the
+reports and the command line need a check's name and access, and may not import its functions. A
+decorator could therefore replace only the tables of the registry. A check's functions may be in
+several modules, so their order would then follow the order of imports.
+"""
 
 from __future__ import annotations
 

@@ -2,6 +2,9 @@
 
 A program can repeat a secret anywhere in a message, without a name that gives it away. The names
 that explain a failure are kept: those of nodes, pods, volumes, images and etcd's members.
+
+Such words are hidden only when something is written. One place then covers every finding, and the
+digests of acceptances do not change.
 """
 
 import re

@@ -1,4 +1,7 @@
-"""Helpers for messages that sanitize untrusted text and format counts, names and durations."""
+"""Helpers for messages that sanitize untrusted text and format counts, names and durations.
+
+Errors suggest a spelling only for ids, checks and options, because most other guesses are wrong.
+"""
 
 import re
 import shutil

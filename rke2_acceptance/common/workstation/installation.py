@@ -1,4 +1,8 @@
-"""The location of the suite's files, and the commands that run it."""
+"""The location of the suite's files, and the commands that run it.
+
+The wheel installs one top-level package. Packages named `tests` and `fixtures` would collide with
+other projects, so it keeps them in the package's `suite/` directory.
+"""
 
 import os
 from contextlib import suppress

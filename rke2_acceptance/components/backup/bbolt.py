@@ -2,6 +2,10 @@
 
 It validates each page that it reads, and reads none twice, so its cost is linear for any input.
 Pages that cannot be reached from the root hold deleted data, and are ignored.
+
+The suite reads snapshots itself, because `etcdutl` accepts some files on which etcd cannot start,
+knows nothing of the token, and is not on every workstation. The only bbolt library for Python is
+unmaintained and opens files for writing.
 """
 
 from __future__ import annotations

@@ -3,6 +3,11 @@
 A typing mistake can move a secret into any setting. A value that does not have the form that its
 key expects is therefore replaced by a placeholder, which is equal only to that of the same value.
 Placeholders serve to compare and to show. Code that acts on a value calls `reveal_value`.
+
+RKE2's files are fetched and then parsed, because a filter on the node cannot parse YAML or a unit.
+The parsers follow those of RKE2 and systemd, but may differ for unusual files. The workstation
+already has root on the nodes and the admin key, so reading these files into its memory gives it no
+further power.
 """
 
 from __future__ import annotations

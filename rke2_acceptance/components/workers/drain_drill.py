@@ -1,4 +1,9 @@
-"""The drill that drains one worker, waits for its pods to move, and uncordons it (W-1)."""
+"""The drill that drains one worker, waits for its pods to move, and uncordons it (W-1).
+
+The undo is a timer on the node, so that it needs no network, and that of a drain must be long. A
+short timer that the suite keeps extending would fire during a healthy drain if the connection were
+lost. To avoid the long wait, the next run removes a killed run's cordon.
+"""
 
 from __future__ import annotations
 

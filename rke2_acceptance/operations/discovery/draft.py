@@ -2,6 +2,9 @@
 
 A node that could not be verified keeps its machine ID, so it is verified before any later use. The
 exception is a wiped server: it has shown the right machine ID, but has no CA left to compare.
+
+The suite therefore uses sudo on a wiped server only if the operator names the inventory, the
+machine ID matches, and the rke2-server unit exists.
 """
 
 from __future__ import annotations

@@ -1,4 +1,11 @@
-"""The one measurement before a node goes down, and its evaluation under a caller's policy."""
+"""The one measurement before a node goes down, and its evaluation under a caller's policy.
+
+A drill is refused only for a measured obstacle, because missing access is no harm to the cluster.
+The gated restore keeps its own gates, because the cluster may be down.
+
+A measurement is graded where it is made, because callers that each choose a level drift apart. A
+caller may only excuse a measurement, and `test_every_way.py` states each reason.
+"""
 
 from __future__ import annotations
 

@@ -2,6 +2,10 @@
 
 It assumes nothing about which printed commands were run. The first condition that does not hold
 decides, so a command that was skipped, or undone by hand, is printed again.
+
+A restore does no more harm than RKE2's own procedure. Agents whose RKE2 is stopped lose their
+endpoints within a minute of the API's return, and their pods a few minutes later. A plain restore
+therefore leaves them running, and ends only the control plane's static pods.
 """
 
 from __future__ import annotations

@@ -1,7 +1,8 @@
 """`restore before --keep-data`: makes the snapshot from the database of a surviving server.
 
 Everything after that is an ordinary restore. `survivors.py` has the rules that this adds to it.
-A `--cluster-reset` without a snapshot is never used, because it rewrites the only copy in place.
+A `--cluster-reset` without a snapshot is never used, because it rewrites the only copy in place,
+leaves a flag that blocks a second try, and keeps the cluster's id.
 The last writes of a server that has crashed may be only in its write-ahead log, which is not read.
 """
 

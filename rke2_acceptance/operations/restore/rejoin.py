@@ -2,6 +2,9 @@
 
 None of them needs a valid authorization. A server that fails stops everything. Whatever else fails,
 on an agent or at a webhook, is put last, so that it holds back no node that does not need it.
+
+For a rebuilt node, only the password's Secret is deleted, since deleting a server's Node also
+removes its etcd member.
 """
 
 from __future__ import annotations

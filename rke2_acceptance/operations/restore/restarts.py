@@ -5,6 +5,13 @@ happens to every client of a server that was off and comes back with its old dat
 return begins a new round of restarts, and each node records the latest round that it has had.
 The restored cluster marks the agents that follow such a server as NotReady, so a Service can refuse
 connections for a moment when they come back.
+
+Every return counts, because a server may have booted twice, so nothing on it proves that it has not
+served since the reset. The round's number is kept with the operators' decisions, since the server
+may be powered off again. Rounds are counted so that no clocks are compared.
+
+A node waits for its own restarted pods with its kubelet's credentials. A wait in `next` would need
+one action for each node.
 """
 
 from __future__ import annotations

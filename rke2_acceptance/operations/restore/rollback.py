@@ -1,6 +1,9 @@
 """Chooses the actions that only a rollback needs. These functions are pure.
 
 Like the rules of `decision.py`, each yields None for a step that is done or not needed.
+
+A rollback stages image archives instead of pulling images, because containerd may be down after a
+failed upgrade.
 """
 
 from __future__ import annotations

@@ -1,4 +1,13 @@
-"""Builds the two shell scripts for a node: one that observes it, and one that has its steps."""
+"""Builds the two shell scripts for a node: one that observes it, and one that has its steps.
+
+`node.sh` shares no guard with the restore drill, whose `seal.sh` starts the servers again after a
+timeout or a reboot. In a real restore that would let a wiped server found an empty cluster, so a
+restore's guard stays until it is lifted.
+
+A reset that ended without restoring anything can still be cancelled, because RKE2 replaces the keys
+on disk only after it has written its reset flag. Only `db/etcd` is set aside, which also works if
+`db` is a mount point.
+"""
 
 from __future__ import annotations
 

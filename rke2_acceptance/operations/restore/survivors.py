@@ -1,4 +1,8 @@
-"""The rules of `--keep-data`: when it is allowed, and whose data is the newest. This is pure."""
+"""The rules of `--keep-data`: when it is allowed, and whose data is the newest. This is pure.
+
+A database file has no cluster id, so the members' ids and names tell whether two survivors belong
+to one cluster.
+"""
 
 from __future__ import annotations
 

@@ -1,6 +1,10 @@
 """Keeps the operators' decisions on the servers, so that any workstation can continue a restore.
 
 A failed write only warns, because a full disk must not keep the cluster down.
+
+A colleague has neither the log nor the stored attempt, and would take a restore without guards for
+a finished one. Each server therefore has `shared.json`, and the copy with the highest revision
+counts. The suite itself writes that file, because no printed command runs when `after` passes.
 """
 
 from __future__ import annotations

@@ -2,6 +2,11 @@
 
 Comparing with the release, and not with the log, shows an edit that was made before the first run,
 and keeps an upgrade of the suite from looking like one. `make docs` writes the release's digests.
+
+Health checks and the gates of rolls and restores have digests too, because an owner can edit them
+as easily as the runbook. Only a test that differs is observed while it runs, so an unedited run
+pays only for one hash of the files. A phase that was deleted as a whole is refused only when it is
+selected.
 """
 
 from __future__ import annotations

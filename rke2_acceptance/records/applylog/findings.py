@@ -1,4 +1,8 @@
-"""Reads the findings of logged records as printable text."""
+"""Reads the findings of logged records as printable text.
+
+The log spells the findings of gates and of health differently, because stored logs have both
+spellings.
+"""
 
 from __future__ import annotations
 

@@ -7,6 +7,10 @@ because health runs and rolls may use any number of logs.
 Two hash chains cannot be merged, so an outdated copy of the holder's log is refused, and an
 unrelated log runs no drill. A lost laptop must not stop the work, so emptying the file lets any log
 take over.
+
+The verdicts of an outdated copy may allow a drill that the holder's log blocks. An acceptance or a
+note makes its log the holder's too, or a copy without a withdrawal would count as current. A user's
+drill never does, so that throwaway logs do not block each other.
 """
 
 from __future__ import annotations

@@ -4,6 +4,8 @@ No file or lock is held between two lines: each append opens the log, locks it, 
 writes and syncs. Several runs can therefore write to one log, and a run that is killed at any
 moment leaves a log that verifies. Anything that prevents writing or trusting the log raises
 `LedgerError`.
+
+The lock has a timeout, because a hanging recovery is worse than a missing line.
 """
 
 import errno

@@ -1,4 +1,9 @@
-"""The effects of a repair's steps, in the form in which the log stores them beside the steps."""
+"""The effects of a repair's steps, in the form in which the log stores them beside the steps.
+
+A view of the log hides a stored step by its effects. `changes-etcd` covers every change of a
+Kubernetes object, so steps that change etcd's members or database also declare
+`changes-etcd-itself`.
+"""
 
 from collections.abc import Iterable, Mapping
 from typing import Any, Final

@@ -1,4 +1,8 @@
-"""Groups findings by their cause, for the cards of both health checks and gates."""
+"""Groups findings by their cause, for the cards of both health checks and gates.
+
+This happens after the run, because checks do not see each other's results. A failure is never
+merged into a warning.
+"""
 
 from __future__ import annotations
 

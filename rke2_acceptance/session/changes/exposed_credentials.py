@@ -1,4 +1,8 @@
-"""Gives a gate the log access and the authorization that it needs for an exposed credential."""
+"""Gives a gate the log access and the authorization that it needs for an exposed credential.
+
+A CLEANUP STOP is recorded immediately, because a killed run would otherwise lose it. The bastion
+gets it too, for operators with another log.
+"""
 
 from __future__ import annotations
 

@@ -1,6 +1,9 @@
 """Finds the cordons, taints and stopped keepaliveds that a user's drills have left behind.
 
 They are measured before and after each test, so it does not matter how the test caused them.
+
+A cordon is identified by the time of its taint, so that one which a person lifts and makes again is
+not taken for the drill's leftover.
 """
 
 from __future__ import annotations

@@ -1,4 +1,8 @@
-"""Handles the words `not done: REASON`, which withdraw a gate's attestation or acceptance."""
+"""Handles the words `not done: REASON`, which withdraw a gate's attestation or acceptance.
+
+The withdrawal of an acceptance has its own kind of line in the log, as a note has. A reader that
+does not know that kind refuses the log, instead of taking a withdrawn acceptance for a valid one.
+"""
 
 from __future__ import annotations
 

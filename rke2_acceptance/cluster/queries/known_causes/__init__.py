@@ -8,6 +8,11 @@ Symptoms and then wrappers are tried last.
 
 The meanings and repairs are model-written, go beyond their sources in places, and were not tried
 on RKE2.
+
+An unknown error with which a program exits ranks above a known one that it survived, because a busy
+node logs many errors that do not stop it. General causes, such as TLS and DNS errors, explain only
+a line that was already chosen, so that they cannot displace a better line. Each cause names the
+logs to which it applies, because the same error can need another repair in a pod.
 """
 
 import re

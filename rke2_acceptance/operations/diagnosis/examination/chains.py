@@ -1,4 +1,8 @@
-"""Follows a failed subject to the end of its chain of causes, and explains what is there."""
+"""Follows a failed subject to the end of its chain of causes, and explains what is there.
+
+A chain continues to another object only if the API or that object's own log shows that it has
+failed too.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,8 @@
-"""Turns the evidence about a node into what was observed, what is suspected and what to do."""
+"""Turns the evidence about a node into what was observed, what is suspected and what to do.
+
+An explanation is stored beside the findings, and never enters a finding's `symptom_of`. Text from a
+log therefore cannot change a verdict, a waiver or a roll's decision.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,8 @@
-"""Keeps the values of refused options and environment variables out of a usage error."""
+"""Keeps the values of refused options and environment variables out of a usage error.
+
+An error still repeats a refused value that consists of plain words, because a typo must be
+readable.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,10 @@
-"""Decides from the log whether a person may accept a gate's failure, or withdraw an acceptance."""
+"""Decides from the log whether a person may accept a gate's failure, or withdraw an acceptance.
+
+An acceptance belongs to one result. The log keeps the measured verdict, which the gate gets back
+when the acceptance ends. In memory, the record has the verdict ACCEPTED, so code that asks for a
+PASS cannot mistake it for one. A new fault ends the acceptance for good, because accepting again is
+cheap, and a forgotten acceptance that came back would not be noticed.
+"""
 
 from __future__ import annotations
 

@@ -5,6 +5,9 @@ that explain a failure are kept: those of nodes, pods, volumes, images and etcd'
 
 Such words are hidden only when something is written. One place then covers every finding, and the
 digests of acceptances do not change.
+
+A word looks generated if it has at least 10 characters, and changes between digits and cases more
+often than a name does, or mixes digits with letters that cannot be pronounced.
 """
 
 import re

@@ -8,6 +8,9 @@ RKE2's files are fetched and then parsed, because a filter on the node cannot pa
 The parsers follow those of RKE2 and systemd, but may differ for unusual files. The workstation
 already has root on the nodes and the admin key, so reading these files into its memory gives it no
 further power.
+
+A misplaced secret that has the expected form cannot be recognized. Examples are ordinary words as
+the value of `cni` or after a path, and text that starts with a slash in place of a path.
 """
 
 from __future__ import annotations

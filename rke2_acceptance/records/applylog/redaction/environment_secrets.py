@@ -1,4 +1,7 @@
-"""Finds secrets in the run's environment variables, before any output is written."""
+"""Finds secrets in the run's environment variables, before any output is written.
+
+For environment variables and a plugin's options, the endings `_KEY` and `_PAT` mean a secret too.
+"""
 
 from collections.abc import Iterator, Mapping
 from pathlib import Path

@@ -6,6 +6,13 @@ linear time whatever a host prints.
 
 The rules by name and shape run before the learned secrets are removed, because a learned secret can
 be part of a name. Neither removes the suite's own fixed text.
+
+It remembers the secrets that the run reads or has in its environment, and recognizes them when they
+are encoded or truncated. A secret is remembered only if it has at least 8 characters, and only from
+the moment it is read. Node names are kept even if a Secret contains them.
+
+Everything that a test passes through pytest is redacted too: ids, properties, warnings, printed and
+logged text, skip reasons, errors, HTML extras and pytest's cache.
 """
 
 import base64

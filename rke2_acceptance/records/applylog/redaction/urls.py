@@ -3,6 +3,21 @@
 A URL is usually quoted in a log because it could not be parsed, and the usual reason is a password
 with a character that should have been escaped. No character can therefore be trusted to end the
 password, and everything from the colon after the user name to the last `@` is hidden.
+
+The passwords in RKE2's settings, in the proxy variables of its unit and of the workstation, and in
+`registries.yaml` are also remembered once the run has read them. Tokens and passwords of more than
+256 characters are not matched in pieces. A password that the run has not read is missed if:
+
+- A message repeats it, or a piece of it, outside a URL and the known parse errors, as in
+  `lookup PIECE: no such host`.
+- It has a line break, `","` or a closing HTML tag, more than five words, or a space after a colon
+  or after something that looks like `@host.name`. Without a scheme, spaces are recognized only
+  before `@tcp(` and `@unix(`.
+- The user name has a slash.
+- The URL was cut before its `@`, and the password starts like a port, as `1234/…` does, or with a
+  slash.
+- The login looks like an address, as `a.b.c:1234/x@host` does. Without a scheme, port or database,
+  it can also look like an e-mail address or a remote path, as `ada:hunter@host` does.
 """
 
 import re

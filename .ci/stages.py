@@ -2,6 +2,10 @@
 
 Each attempt keeps its stamp, output and reports in a directory below build/checks/TARGET/, which
 the target finds in $STAGE_REPORTS. The exit status is 0 only if every target has passed.
+
+The run goes on after a failure, and starts with the stage that has waited longest. The budget never
+ends a running stage, but none starts unless its last pass would fit. Older passes are listed with
+their commits. A skipped selftest fails its stage.
 """
 
 import argparse

@@ -1,4 +1,8 @@
-"""Decides which steps of a repair may be printed, from their declarations and not their wording."""
+"""Decides which steps of a repair may be printed, from their declarations and not their wording.
+
+The rules also apply to a warning, and to `Finding(str(error))`. A step for a tenant's namespace
+needs no effects to be printed during a restore.
+"""
 
 from __future__ import annotations
 

@@ -3,6 +3,10 @@
 The checks count what would be left on the other nodes. So they give the same answer whether a
 reserved agent is still untouched, is being drained or is down. A node that goes while others are
 absent, for example because they are dead and skipped, forms a batch with those.
+
+Every replicated workload and Longhorn volume must keep a replica elsewhere, disruption budgets must
+hold, and the pods must fit on the other nodes. A StatefulSet, or all workloads of one operator's
+resource, may have pods on only one agent of a batch, unless a PodDisruptionBudget allows more.
 """
 
 from __future__ import annotations

@@ -1,4 +1,11 @@
-"""Takes skipped nodes out of the cluster that the gates see, and checks that it can spare them."""
+"""Takes skipped nodes out of the cluster that the gates see, and checks that it can spare them.
+
+A node that has failed in this roll needs `--accept='skip=NODE: REASON'`, because the upgrade may
+break the next node too. A server with etcd needs a quorum without both itself and the next server,
+so with three members the other two must have passed. In an upgrade to a new minor version, a
+skipped API server needs the target before any agent goes. In a key rotation its Node must be
+deleted, because every API server needs the new key.
+"""
 
 from __future__ import annotations
 

@@ -1,6 +1,9 @@
 """The precondition for `rke2-killall.sh`, whose old versions delete mounts with RKE2's data.
 
 The rule itself is in `killall.sh`, so that a node can apply it again just before the script runs.
+
+It reads the node's script and mounts. An unrecognized script is refused if any of RKE2's data or
+snapshots are on another mount than `/`.
 """
 
 from __future__ import annotations

@@ -3,6 +3,9 @@
 The undo is a timer on the node, so that it needs no network, and that of a drain must be long. A
 short timer that the suite keeps extending would fire during a healthy drain if the connection were
 lost. To avoid the long wait, the next run removes a killed run's cordon.
+
+A replica that can run on no other node may stay Pending until the uncordon, if its workload still
+has a Ready one.
 """
 
 from __future__ import annotations

@@ -1,4 +1,8 @@
-"""Links the findings of a gate that has not passed to the faults that were measured for it."""
+"""Links the findings of a gate that has not passed to the faults that were measured for it.
+
+A gate's `symptom_of` lists the faults that can explain its failure, and a failed query names its
+own. A fault absorbs only the findings that are marked with `may_be_effect`, such as "not Ready".
+"""
 
 from __future__ import annotations
 

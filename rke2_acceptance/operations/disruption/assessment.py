@@ -5,6 +5,10 @@ The gated restore keeps its own gates, because the cluster may be down.
 
 A measurement is graded where it is made, because callers that each choose a level drift apart. A
 caller may only excuse a measurement, and `test_every_way.py` states each reason.
+
+A roll asks one question in each gate. A drill asks all of them through `assess`, which the session
+gives to the engine in `HealthChecks`. Before a card prints a restart,
+`operations/diagnosis/stop_obstacles.py` asks all of a roll's questions but those in `NOT_ASKED`.
 """
 
 from __future__ import annotations

@@ -1,4 +1,8 @@
-"""What the examination of a failed subject has found, and its form in the log."""
+"""What the examination of a failed subject has found, and its form in the log.
+
+A logged explanation may have `chain`, `causes`, `is_about_tenant`, `is_waiting` and `shows_bug`. If
+it has `chain`, its `node` names the last object of that chain of causes.
+"""
 
 import re
 from collections.abc import Iterable

@@ -3,6 +3,10 @@
 A view of the log hides a stored step by its effects. `changes-etcd` covers every change of a
 Kubernetes object, so steps that change etcd's members or database also declare
 `changes-etcd-itself`.
+
+A finding's `effects` lists the effects of each line of its hint, and a health finding or an
+explanation has it for each step of `fix`. An explanation whose `fix` joins two steps also has them
+apart, in `steps`. The fact `remark_effects` lists the effects of each hint in a gate's `remarks`.
 """
 
 from collections.abc import Iterable, Mapping

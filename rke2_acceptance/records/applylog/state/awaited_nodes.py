@@ -4,6 +4,10 @@ A step's field `awaited` maps a node's name to its parts that were healthy befor
 An empty list means that the node has returned. The field `left_stopped` names the nodes that the
 drill has stopped without trying to start them. The latest field `leftovers` lists each cordon and
 each stopped keepalived that drills have left behind.
+
+That list also has the drills' taints, and lasts until a `latch` line has `whole: true`. Each entry
+has a `node`, a `kind` (`cordon`, `keepalived` or `taint KEY:EFFECT`) and a `state`, which is the
+cordon's time or the unit's state, if that is known.
 """
 
 from collections.abc import Iterable

@@ -3,6 +3,8 @@
 It is only a cache. It is ignored unless its digest matches, the same code wrote it, and the log
 still starts with exactly the bytes that were read. The digest has no key, so it detects damage
 but not forgery. `verify` does not use the checkpoint.
+
+If a long read is interrupted, the next run continues it.
 """
 
 import hashlib

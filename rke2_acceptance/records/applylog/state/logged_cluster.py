@@ -1,4 +1,25 @@
-"""What a run's first line says about its cluster."""
+"""What a run's first line says about its cluster.
+
+`status`, `dod` and the reports need no inventory, because they read these fields of the last
+`run-start` line. Only `parts` is always written.
+
+- `parts`: The parts that the cluster has, including derived ones such as `agents`. In a log without
+  this field, every gate applies.
+- `healthy_scenarios`: The lab's scenarios that have `healthy: true`, which suggested commands keep
+  after a failure.
+- `unmeasurable`: The gates that need an attestation, because the inventory lacks the access to
+  measure them.
+- `adopting`: The gates that the run is to adopt as done. `status` reads this field of every run, to
+  finish a stopped adoption.
+- `refused`: For each drill that is not safe on the cluster, the reason.
+- `left_out`: The selected gates that did not apply.
+- `api_servers`: The API servers, if only some of the servers are.
+- `discovered`: `true` if the run had no inventory. Such a run does not override the parts that an
+  inventory gave, and stores no anchor on the cluster.
+- `api_only`: `true` if the run had only a kubeconfig. It overrides no parts, stores no anchor and
+  writes no `identity` line. Its checks have the fact `api_only`, the identity `api:UID`, and the
+  fact `clock_offset` if the API's clock differs.
+"""
 
 from collections.abc import Mapping
 from dataclasses import dataclass, field

@@ -4,6 +4,13 @@ No check of the cluster can show that the changes of such a drill are undone, so
 ends its alarm. The drill's own run does, if it passes or has left nothing, and so does a person's
 `--clear-latch`. A drill that leaves a node out of service for a later drill of its run keeps its
 alarm until that drill raises its own, so no kill can fall between the two.
+
+A user's drill logs the step `run the drill's test`, with its `host` if it has one. Its state is
+`sending` before the fixtures are set up, and afterwards `done` if it passed or left no change, or
+else `failed`. From `sending` on, the drill's undo is open and its earlier PASS on that host does
+not count. Only `done` for the same gate and host, or a `latch` line with `whole: true`, closes the
+undo. If a later run finds that a timer's undo has failed, its step `after an unfinished drill` has
+the advice in `failed_timers`.
 """
 
 from dataclasses import dataclass, field

@@ -3,6 +3,9 @@
 An alias in the operator's SSH configuration may carry another user, port or host key name. `ssh -G`
 cannot list aliases, so their names are read from the files. It is then given only the operator's
 own words or an IP address.
+
+A reported address must be an ordinary unicast address. Comparing the CA after the machine ID rules
+out a cloned VM in a staging cluster.
 """
 
 from __future__ import annotations

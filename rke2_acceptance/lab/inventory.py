@@ -3,18 +3,19 @@
 The inventory is built key by key, so that no key file, alias or path of a simulated inventory can
 reach the suite.
 
-Of the files that a simulated inventory names, the lab reads only `hosts_json`. It replaces these:
+Of the files that a simulated inventory names, the lab reads only `hosts_json`. It also differs from
+that inventory in these ways:
 
-- The cluster's name: `lab-NAME-DIGEST`, with its own log. Changing the nodes or parts gives a new
-  cluster.
-- The way in: The bastion is the front door. With jump hosts or without a bastion, the lab adds the
-  host `lab-front-door`, and calls your jump hosts `lab-jump-1` and so on.
-- An endpoint that is neither the VIP nor a node: The host `lab-load-balancer`, which uses the first
-  server that is ready.
-- The parts `rancher` and `rancher-provisioned`: Rancher's agents. A provisioned lab has no
+- The cluster is named `lab-NAME-DIGEST`, and has its own log. Changing the nodes or parts gives a
+  new cluster.
+- The bastion is the front door. With jump hosts or without a bastion, the lab adds the host
+  `lab-front-door`, and calls the jump hosts `lab-jump-1` and so on.
+- An endpoint that is neither the VIP nor a node becomes the host `lab-load-balancer`, which uses
+  the first server that is ready.
+- The parts `rancher` and `rancher-provisioned` add Rancher's agents. A provisioned lab has no
   `config.yaml`, so it does not support the faults that edit that file, the restore, or replacing a
   node.
-- With `runbook-site`: checkouts, paths, Ceph, Argo CD and Proxmox: The lab's own.
+- With `runbook-site`, the checkouts, the paths, Ceph, Argo CD and Proxmox are the lab's own.
 """
 
 from collections.abc import Mapping

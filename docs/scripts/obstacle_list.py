@@ -1,10 +1,11 @@
 """Generates docs/obstacles.md from the policies of the ways to take a node down."""
 
+from collections.abc import Iterable
 from pathlib import Path
 
 from docs.scripts.markdown import format_table
 from rke2_acceptance.operations.disruption.model import Question
-from rke2_acceptance.operations.disruption.policy import ACCEPTABLE, POLICIES, Caller
+from rke2_acceptance.operations.disruption.policy import ACCEPTABLE, POLICIES, Caller, Response
 
 TARGET = Path(__file__).parents[1] / "obstacles.md"
 _OBSTACLES = {
@@ -22,44 +23,73 @@ _OBSTACLES = {
     Question.VOLUMES: "A Longhorn volume is degraded.",
     Question.PORTS: "New connections to a server's port 2379, 2380, 6443 or 9345 fail.",
     Question.OTHER_AGENTS: "Another agent is already down or cordoned.",
-    Question.LAST_AGENT: "The same, and the target is the last Ready, schedulable agent.",
+    Question.LAST_AGENT: "Another agent is out, and this is the last Ready, schedulable one.",
     Question.MOUNTS: "`rke2-killall.sh` would unmount a pod's volume.",
+}
+_OF_STOP = (Question.WAY_IN, Question.KILLALL, Question.MOUNTS)
+_OF_RETURN = (
+    Question.DATASTORE,
+    Question.CONFIGURATION,
+    Question.PREREQUISITES,
+    Question.REJOIN,
+    Question.PORTS,
+    Question.SAME_VERSION,
+)
+_CALLERS = {
+    Caller.DRILL: "built-in drills",
+    Caller.COMMAND_DRILL: "`CommandDrill`",
+    Caller.RESTORE_DRILL: "the restore drill",
+    Caller.PLAIN_DRILL: "plain drills",
+    Caller.ROLL: "rolls",
+    Caller.RESTORE: "`restore`",
 }
 _PAGE = """\
 <!-- `make docs` generates this page with docs/scripts/obstacle_list.py. -->
 
 # Before a node goes down
 
-Drills, rolls and restores first measure whether the cluster can spare a node, and whether that \
-node would return. A warning is printed before its command is sent.
+Drills, rolls and restores first ask the three questions below. An *obstacle* is a bad answer. It \
+refuses the step, or causes a warning before the command is sent. A *plain drill* is a test of \
+yours that sends its own commands instead of using a `CommandDrill`.
 
-{table}
-- A drain is checked only for Longhorn and the other agents. Its target is the node that its \
+## Can the cluster spare the node?
+
+{spare}
+A drain is checked only for Longhorn and the other agents. Its target is the node that its \
 command names. W-1 and W-2 have their own rules about the other agents.
-- A stop of keepalived is checked only for the VIP, in a `CommandDrill` and in a plain drill. A \
+
+A stop of keepalived is checked only for the VIP, in a `CommandDrill` and in a plain drill. A \
 start in the same command or from a timer does not excuse it. `systemctl restart` is not checked.
-- A restart in `undo_command` is checked before the fault, and only for etcd's other members and \
+
+## Would the node return?
+
+{returns}
+An upgrade may change the version, and a replaced host has gates of its own for its first start. \
+`restore` compares the version with its snapshot, and corrects the servers' tokens itself.
+
+A blocked port 9345 only warns while each node reaches that of another server, which stays up. \
+A member of etcd that no longer votes only gets warnings about ports, so that it can be repaired. \
+`restore before` fails its gate `startup` only for etcd's ports and the restored server's 9345, \
+and that can be accepted too. The gates C.1, C.2 and P1 fail for any blocked port between servers.
+
+## Is the stop itself safe?
+
+{stop}
+If a drill cannot measure an obstacle, it goes on with a note. The first two rows of this table \
+are exceptions: only a plain drill goes on without their answer.
+
+## Your own drills
+
+A restart in `undo_command` is checked before the fault, and only for etcd's other members and \
 the node's next start. The undo itself never waits.
-- A plain drill is a test of yours that sends its own commands. It may stop all servers on \
-purpose, so it is refused for etcd's quorum only if another member was down before it began. For \
-example, it may not stop cp1 while cp3 has failed. Apart from the killall script, the other \
-obstacles refuse only its first stop or drain of each working node. \
-In its teardown, only the killall script and the datastore refuse, unless the node's \
-stop was refused before.
-- What a plain drill has caused itself only warns. For example, it may drain every agent in turn, \
-or stop keepalived on every server.
-- A blocked port 9345 only warns while each node reaches that of another server, which stays up. \
-A member of etcd that no longer votes only gets warnings about ports, so that it can be repaired.
-- `restore before` fails `startup` only for etcd's ports and the restored server's 9345. That can \
-be accepted too.
-- An upgrade may change the version, and a replaced host has gates of its own for its first start.
-- `restore` compares the version with its snapshot, and corrects the servers' tokens itself.
 
-The gates C.1, C.2 and P1 also test the ports between the servers, and fail for any that is \
-blocked.
+What a plain drill has caused itself only warns, so it may stop all servers or drain every agent \
+in turn. It is refused for etcd's quorum only if another member was down before it began. For \
+example, it may not stop cp1 while cp3 has failed.
 
-If a drill cannot measure an obstacle, it goes on with a note. The first two rows are exceptions: \
-only a plain drill goes on without their answer.
+Apart from the killall script, the other obstacles refuse only a plain drill's first stop or \
+drain of each working node. In its teardown, only the killall script and the datastore refuse, \
+unless the node's stop was refused before.
 
 ## Accepting an obstacle
 
@@ -74,17 +104,37 @@ the only server, one of two etcd members, or the admin node.
 """
 
 
-def render() -> str:
-    """Return the page, with a row for each obstacle and a column for each caller."""
+def _list_callers(question: Question, response: Response) -> str:
+    """Return the callers with this response, or the exceptions if those are fewer."""
+    names = [_CALLERS[caller] for caller in Caller if POLICIES[caller][question] is response]
+    others = [name for name in _CALLERS.values() if name not in names]
+    if not others:
+        return "all"
+    return f"all except {', '.join(others)}" if len(others) < len(names) else ", ".join(names)
+
+
+def _format_obstacles(questions: Iterable[Question]) -> str:
+    """Return a table with a row for each of these obstacles."""
     rows = [
         (
             _OBSTACLES[question],
-            *(POLICIES[caller][question] for caller in Caller),
-            f"`{question.reported_as}`" if question.reported_as in ACCEPTABLE else "no",
+            _list_callers(question, Response.REFUSED),
+            _list_callers(question, Response.WARNS),
+            f"`{question.reported_as}`" if question.reported_as in ACCEPTABLE else "",
         )
-        for question in Question
+        for question in questions
     ]
-    return _PAGE.format(table=format_table(("Obstacle", *Caller, "`--accept`"), rows))
+    return format_table(("Obstacle", "It refuses", "It only warns in", "`--accept`"), rows)
+
+
+def render() -> str:
+    """Return the page, with a table for each kind of obstacle."""
+    others = [question for question in Question if question not in _OF_STOP + _OF_RETURN]
+    return _PAGE.format(
+        spare=_format_obstacles(others),
+        returns=_format_obstacles(_OF_RETURN),
+        stop=_format_obstacles(_OF_STOP),
+    )
 
 
 if __name__ == "__main__":

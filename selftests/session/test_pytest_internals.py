@@ -16,6 +16,7 @@ IMPORTED_NAMES = {
     "_pytest.config.findpaths:load_config_dict_from_file",
     "_pytest.junitxml:mangle_test_address",
     "_pytest.junitxml:xml_key",
+    "_pytest.mark.expression:Expression",
     "_pytest.nodeid:NodeId",
     "_pytest.pathlib:ImportMode",
     "_pytest.pathlib:fnmatch_ex",

@@ -7,6 +7,7 @@ from rke2_acceptance.common.messages.random_words import (
     REDACTED_MARKER,
     hide_noted_words,
     hide_random_words,
+    list_passwords,
     note_random_words,
 )
 from rke2_acceptance.common.messages.text import redact_start
@@ -29,6 +30,7 @@ _KEY_IN_PATH: Final = re.compile(
 
 _noted_urls: set[str] = set()
 _noted_hex: set[str] = set()
+_noted_passwords: set[str] = set()
 
 
 def mask_quote(text: str) -> str:
@@ -64,12 +66,15 @@ def note_keys(*texts: str) -> None:
     """
     for text in texts:
         note_random_words(text)
+        _noted_passwords.update(list_passwords(text))
         _noted_hex.update(_LONG_HEX.findall(text))
         _noted_urls.update(url[0] for url in _URL.finditer(text) if _may_have_key(url))
 
 
 def hide_noted(text: str) -> str:
     """Return the text without the noted URLs, hexadecimal keys and generated words."""
+    for password in sorted(_noted_passwords, key=len, reverse=True):
+        text = text.replace(password, REDACTED_MARKER)
     text = _hide_noted_urls(text)
     if _noted_hex:
         text = _LONG_HEX.sub(lambda key: REDACTED_MARKER if key[0] in _noted_hex else key[0], text)

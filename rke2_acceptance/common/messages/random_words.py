@@ -53,6 +53,10 @@ _REST_OF_DNS_NAME: Final = re.compile(
 _DEVICE_PREFIX: Final = re.compile(r"(?<![\w./-])/dev/(?!shm/)[\w./:-]*+\Z")
 _MAX_DEVICE_LENGTH: Final = 200
 
+_UNBROKEN_TEXT: Final = re.compile(r"""[^\s'"\\]{12,}""")
+_RARE_PUNCTUATION: Final = frozenset("!#$%&()*+;<>?[]^`{|}~")
+_MIN_PASSWORD_PARTS: Final = 5
+
 _known_names: set[str] = set()
 _known_words: set[str] = set()
 _noted_words: set[str] = set()
@@ -80,6 +84,20 @@ def list_random_words(text: str) -> Iterator[str]:
     """Yield each word that `hide_random_words` would hide."""
     yield from (run[0] for run in _JOINED_WORD.finditer(text) if _is_random_run(run))
     yield from (word[0] for word in _WORD.finditer(text) if _is_random_word(word))
+
+
+def list_passwords(text: str) -> Iterator[str]:
+    """Yield the words that mix cases and punctuation in short parts, as generated passwords do.
+
+    A regular expression can look the same, so this suits only texts that need not stay readable.
+    """
+    for word in _UNBROKEN_TEXT.findall(text):
+        parts = _PART.findall(word)
+        kinds = len(_RARE_PUNCTUATION.intersection(word))
+        is_mixed = word not in {word.lower(), word.upper()} and len(parts) >= _MIN_PASSWORD_PARTS
+        has_digit = any(map(str.isdigit, parts))
+        if is_mixed and kinds + has_digit > 1 and _are_short(parts) and "://" not in word:
+            yield word
 
 
 def note_random_words(text: str) -> None:

@@ -31,6 +31,29 @@ _STOPS: Final = (
 )
 """The errors that end the test at once, because the session acts on their type."""
 _MAX_LABEL_LENGTH: Final = 100
+_collected: list[list[tuple[str, BaseException]]] = []
+"""The errors so far, with their labels, while a user's test is being called."""
+
+
+@contextmanager
+def _run_subtest(_self: object, /, msg: object = None, **values: object) -> Iterator[None]:
+    """Collect a subtest's error. In a fixture, it is raised at once."""
+    try:
+        yield
+    except _ERRORS as error:
+        if not _collected:
+            raise
+        _collected[-1] += _unpack(error, _format_label(msg, values))
+
+
+@pytest.hookimpl(wrapper=True, specname="pytest_runtest_protocol")
+def pytest_replace_subtests(item: pytest.Item) -> Generator[None, object, object]:
+    """Keep pytest from reporting the subtests of a test, or those of its fixtures."""
+    with pytest.MonkeyPatch.context() as patch:
+        if get_run(item):
+            patch.setattr(pytest.Subtests, "test", _run_subtest)
+            patch.setattr(unittest.TestCase, "subTest", _run_subtest)
+        return (yield)
 
 
 @pytest.hookimpl(wrapper=True, trylast=True)
@@ -41,23 +64,15 @@ def pytest_runtest_call(item: pytest.Item) -> Generator[None]:
         return (yield)
     is_gate = run.current.gate.is_declared
     errors: list[tuple[str, BaseException]] = []
-
-    @contextmanager
-    def run_subtest(_self: object, /, msg: object = None, **values: object) -> Iterator[None]:
-        try:
-            yield
-        except _ERRORS as error:
-            errors.extend(_unpack(error, _format_label(msg, values)))
-
-    with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(pytest.Subtests, "test", run_subtest)
-        patch.setattr(unittest.TestCase, "subTest", run_subtest)
-        try:
-            yield
-        except _ERRORS as error:
-            if not (errors or isinstance(error, BaseExceptionGroup)):
-                raise
-            errors += _unpack(error, "")
+    _collected.append(errors)
+    try:
+        yield
+    except _ERRORS as error:
+        if not (errors or isinstance(error, BaseExceptionGroup)):
+            raise
+        errors += _unpack(error, "")
+    finally:
+        _collected.pop()
     failures = [(label, error) for label, error in errors if not isinstance(error, _SKIPS)]
     if errors and not failures:
         raise errors[0][1]

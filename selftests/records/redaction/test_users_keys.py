@@ -14,6 +14,7 @@ from selftests.components.world import wetopi
 
 KEYS = {
     "word": "Zq7vKx2mWp9rTb4n",
+    "punctuation": "T7(gq]2Zr;9w=Lp<4V",
     "hex": "5c1e7a9b3d2f4e6a8b0c1d3e5f7a9b2c4d6e8f01",
     "url": "https://hooks.example.com/ping/0b1c2d3e-4f50-6172-8394-a5b6c7d8e9f0",
 }
@@ -25,6 +26,7 @@ def _nothing_is_noted(monkeypatch):
     monkeypatch.setattr(random_words, "_noted_words", set())
     monkeypatch.setattr(quotes, "_noted_urls", set())
     monkeypatch.setattr(quotes, "_noted_hex", set())
+    monkeypatch.setattr(quotes, "_noted_passwords", set())
 
 
 def fail_with_plain_text(text):
@@ -44,6 +46,7 @@ SOURCES = {
     "observed": lambda text: Finding(text),  # noqa: PLW0108 The caller must be this module.
     "details": lambda text: Finding("it is down", details=[text]),
     "hint": lambda text: Finding("it is down", hint=Fix(text)),
+    "copy": lambda text: Finding("it is down").copy_with(observed=text),
     "plain": fail_with_plain_text,
     "raised": raise_plain_text,
     "warning": format_warning,
@@ -81,3 +84,11 @@ def test_an_undo_is_suggested_only_if_it_runs_as_printed():
         with_key = Step("start it", NODE, f"tool -k {KEYS['word']}", 1)
     assert redact(_suggest_manual_undo(NODE, [plain])).endswith(f"sudo {plain.argv}")
     assert _suggest_manual_undo(NODE, [with_key]).startswith("copy the undo from the drill's test")
+
+
+@pytest.mark.parametrize(
+    "word",
+    ["%Y-%m-%dT%H:%M:%SZ", "jsonpath={.items[0].status.podIP}", "${RKE2_DATA_DIR}/server/db"],
+)
+def test_the_syntax_of_a_command_is_no_password(word):
+    assert not list(random_words.list_passwords(word))

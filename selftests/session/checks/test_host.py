@@ -167,20 +167,25 @@ def test_verdicts_for_exceptions_and_return_values(folder):
 
 def test_pytest_sees_a_failed_subtest_as_the_failure_of_its_test(folder):
     folder.write("""
+        import pytest
         def test_a(cluster, subtests):
             for node in cluster.nodes[:2]:
                 with subtests.test(node.name): assert not node
+        @pytest.fixture
+        def checked(subtests):
+            with subtests.test("setup"): assert 1 == 2
+        def test_b(cluster, checked): assert cluster
     """)
     folder.write(
         """
         def pytest_runtest_logreport(report):
-            if report.when == "call":
+            if report.when == "call" or report.failed:
                 with open("calls", "a") as file: print(report.outcome, file=file)
         """,
         "conftest.py",
     )
     assert folder.run("--lab").status == 1
-    assert (folder.path / "calls").read_text() == "failed\n"
+    assert (folder.path / "calls").read_text() == "failed\nfailed\n"
 
 
 def test_a_check_that_does_not_run_is_unknown(folder):

@@ -120,3 +120,12 @@ def test_the_teams_runbook_is_not_done_while_a_gate_that_it_needs_is_only_accept
     assert "nothing remains" not in status
     assert "every gate of your runbook is done" not in status
     assert not compute_standing(builder.log).is_complete
+
+
+def test_a_check_that_waits_for_a_drill_runs_with_it(repository):
+    source = (
+        OWN_PHASE + "@pytest.mark.drill\n" + define("'own.2'") + define("'own.3', after='own.2'")
+    )
+    builder = start(repository, source)
+    assert format_status(builder).endswith("--gate=own.1")
+    assert format_status(decide(builder, "own.1")).endswith("--gate=own.2,own.3 --authorize=NAME")

@@ -3,9 +3,9 @@
 Only the inventory is read, so `--plan` and a real run agree. A drill that does not suit a cluster
 is left out of its phase. A drill whose undo limit is too short stays due, and is BLOCKED.
 
-No drill moves a VIP that no other server can take, or at which the suite logs in. None breaks
-etcd's quorum, or stops the only API server, the API endpoint or the admin node. None reboots the
-API endpoint, or a machine on which the suite's connections depend.
+C.5 does not move a VIP that no other server can take, or at which the suite logs in. C.6 does not
+break etcd's quorum, or stop the only API server, the API endpoint or the admin node. W-2 does not
+reboot the API endpoint, or a machine on which the suite's connections depend.
 """
 
 from collections.abc import Callable, Iterable

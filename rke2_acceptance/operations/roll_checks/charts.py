@@ -1,7 +1,8 @@
 """Checks that RKE2's charts are installed, by Jobs that ran after the charts last changed.
 
-The first server of an upgrade changes CoreDNS, ingress and the CNI for the whole cluster, so a
-chart that fails must be repaired before a second server goes.
+The first server of an upgrade changes CoreDNS, ingress and the CNI for the whole cluster, so
+`workloads.py` checks their pods before a second server goes. The Jobs are checked only once every
+server is upgraded.
 """
 
 from __future__ import annotations

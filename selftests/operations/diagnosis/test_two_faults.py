@@ -39,7 +39,7 @@ from selftests.operations.diagnosis.test_server_rules import (
     shared_lab,  # noqa: F401
     stop,
 )
-from selftests.operations.health.harness import fault, merge
+from selftests.operations.health.harness import fault, merge, reply
 
 pytestmark = pytest.mark.thorough
 
@@ -273,6 +273,19 @@ def test_keepalived_is_left_alone_only_on_the_last_holder_of_the_vip(lab):
     assert "on another server" in way_on
     assert advise(lab, [RELOAD], SECOND) == (RELOAD,)
     change(lab, fault("vip-nowhere"))
+    assert advise(lab, [RELOAD], FIRST) == (RELOAD,)
+
+
+def test_a_host_that_is_down_is_no_standby(lab):
+    lab.apply(fault("host-down", host=SECOND))
+    assert advise(lab, [RELOAD], FIRST) == (RELOAD,)
+    change(lab, fault("keepalived-stopped", node=THIRD))
+    assert advise(lab, [RELOAD], FIRST)[0].startswith(f"Leave keepalived on {FIRST} alone")
+
+
+def test_a_standby_that_only_cannot_be_read_still_counts(lab):
+    unreadable = reply(SECOND, "systemctl show", rc=1, stderr="Failed to connect to bus\n")
+    lab.apply(unreadable, fault("keepalived-stopped", node=THIRD))
     assert advise(lab, [RELOAD], FIRST) == (RELOAD,)
 
 

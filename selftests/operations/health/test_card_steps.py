@@ -59,6 +59,17 @@ def test_a_keepalived_that_was_stopped_cleanly_gets_its_start(run_checks):
     assert "no standby remains" in card
 
 
+def test_keepalived_is_not_started_before_its_own_configuration_is_right(run_checks):
+    faults = [fault("keepalived-stopped", node=name) for name in CONTROL_PLANES[1:]]
+    cards = run_checks(["H13", "H24"], *faults, fault("keepalived-vrid", node="rke-cp02"))
+    (wrong,) = (card for card in cards if card.startswith("rke-cp02: virtual_router_id"))
+    (waiting,) = (card for card in cards if "Do not start keepalived yet" in card)
+    assert "re-run the keepalived role" in wrong
+    assert cards.index(wrong) < cards.index(waiting)
+    assert f"on rke-cp02: sudo {START}" not in "".join(cards)
+    assert f"on rke-cp03: sudo {START}" in "".join(cards)
+
+
 def test_keepalived_is_not_started_before_rke2(run_checks):
     stopped = [fault(name, node="rke-cp02") for name in ("keepalived-stopped", "server-stopped")]
     assert START not in "".join(run_checks(["H13"], *stopped))

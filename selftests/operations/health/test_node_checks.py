@@ -341,8 +341,10 @@ def test_a_full_etcd_is_found_without_the_api(lab):
 def test_a_full_etcd_has_a_way_on_without_a_member_that_is_gone(lab):
     result = lab.run("H7", fault("etcd-alarm"), fault("etcd-member-down", node=SERVER))
     (finding,) = (finding for finding in result.findings if finding.code == "H7.nospace")
-    assert f"If you can bring back {SERVER}, do that first" in finding.fix[1]
+    assert f"If you can bring back {SERVER} with its etcd data, do that first" in finding.fix[1]
     assert f"Go on without {SERVER} only if it is gone for good" in finding.fix[2]
+    # The card of a damaged member sends the reader here, because it cannot join under the alarm.
+    assert "or its data is damaged" in finding.fix[2]
     commands = [step for step in finding.fix if step.startswith("on ")]
     assert sum(command.endswith(" defrag") for command in commands) == 2
     # With `--cluster`, etcdctl would fail because of that member.

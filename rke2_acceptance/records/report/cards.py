@@ -407,7 +407,10 @@ def _build_failure_card(
     if _shows_cause(records, Cause.ENDPOINT_DOWN) and not any(map(rows.get, HINT_LABELS)):
         rows["diagnose"] = ["on each server: sudo journalctl -u rke2-server -n 50"]
     has_lead = rows.get("fix") or rows.get("suspect", [NO_SUSPECT]) not in ([], [NO_SUSPECT])
-    if first.facts.get(CAUSES) == [] and not has_lead:
+    # A server's API is the symptom of another measured fault only if etcd has lost its quorum.
+    symptoms = (entry for record in problem.symptoms for entry in list_finding_entries(record))
+    has_no_quorum = any(entry.get("code") == Cause.API_DOWN for entry in symptoms)
+    if has_no_quorum or (first.facts.get(CAUSES) == [] and not has_lead):
         rows["diagnose"] = [*rows.get("diagnose", []), format_command("-m", "health")]
     if problem.symptoms:
         gate_count = len({record.gate for record in listed_records})

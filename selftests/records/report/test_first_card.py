@@ -65,6 +65,7 @@ def test_a_gate_without_a_quorum_names_every_server_that_is_down(run_gates):
     members = [{"etcd-member-down": name} for name in (SERVER, "rke-cp03")]
     cards = run_gates(["C.4"], *members, {"server-stopped": "rke-cp03"})
     assert {card.headline.partition(":")[0] for card in cards} == {SERVER, "rke-cp03"}
+    assert sum("health" in card.rows["diagnose"][-1] for card in cards) == 1
 
 
 @pytest.mark.thorough

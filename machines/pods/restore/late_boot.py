@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from machines import cluster, topology, workers
+from machines import cluster, tarballs, topology, workers
 from machines.console import print_line
 from machines.pods.restore import dns_replicas, power_cut, workload
 from machines.pods.restore.operator import AUTHORIZE_OPTION, create_operator
@@ -51,6 +51,9 @@ def _restore_snapshot(operator: Operator) -> None:
 
 def _advance_watches(_operator: Operator) -> None:
     """Change the old cluster, and wait until the agents have seen its high revision."""
+    if tarballs.is_real_rke2():
+        print_line("left out  agents that follow the old servers, which real ones do not do here")
+        return
     annotate = ("annotate", "pods", "--selector=app=web", "--overwrite", "seen-by=old-servers")
     cluster.kubectl(workload.NAMESPACE_OPTION, *annotate)
     expose = ("expose", "deployment", "web", "--name=only-on-old-servers", "--port=8080")

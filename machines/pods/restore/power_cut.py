@@ -8,7 +8,7 @@ from concurrent.futures import ThreadPoolExecutor
 from datetime import UTC, datetime
 from typing import TYPE_CHECKING, Any, Final
 
-from machines import cluster, topology, workers
+from machines import cluster, tarballs, topology, workers
 from machines.build import build_layers
 from machines.container import Container
 from machines.errors import LabError
@@ -146,7 +146,9 @@ def boot_old_servers(_operator: Operator) -> None:
     booted_at = datetime.now(UTC)
     power_on_two_servers()
     cluster.wait_for_vip_holder(FIRST_SERVER.machine)
-    workers.wait_until_passing(lambda: _check_leases_renewed(booted_at))
+    # A real agent's load balancer stays with the restored server. The stand-in's follows the VIP.
+    if not tarballs.is_real_rke2():
+        workers.wait_until_passing(lambda: _check_leases_renewed(booted_at))
 
 
 def power_on_two_servers() -> None:

@@ -28,7 +28,7 @@ _TESTS_DIR: Final = SUITE_DIR / "tests"
 _SUITE_MARKER: Final = re.compile(r"gate_\w+|destructive|drill|health")
 _SUITE_DIRECTORIES: Final = pytest.StashKey[list[Path]]()
 """The directories of the built-in gates and of the inventory's, if this module has added them."""
-_HAS_OTHER_TESTS: Final = pytest.StashKey[bool]()
+HAS_OTHER_TESTS: Final = pytest.StashKey[bool]()
 
 
 @pytest.hookimpl(tryfirst=True)
@@ -58,7 +58,7 @@ def pytest_collection_modifyitems(
         ]
         if others:
             items[:] = others
-            config.stash[_HAS_OTHER_TESTS] = True
+            config.stash[HAS_OTHER_TESTS] = True
     return (yield)
 
 
@@ -68,7 +68,7 @@ def pytest_sessionfinish(session: pytest.Session, exitstatus: int) -> None:
     if exitstatus != pytest.ExitCode.NO_TESTS_COLLECTED or hasattr(config, "workerinput"):
         return
     if (
-        _HAS_OTHER_TESTS in config.stash
+        HAS_OTHER_TESTS in config.stash
         or _selects_missing_tests(config)
         or _only_names_cluster(config)
     ):
@@ -86,7 +86,7 @@ def _format_advice(config: pytest.Config) -> str:
         words.append("--inventory=PATH")
     elif paths:
         reason = "the command names other paths"
-    elif _HAS_OTHER_TESTS in config.stash or _selects_missing_tests(config):
+    elif HAS_OTHER_TESTS in config.stash or _selects_missing_tests(config):
         reason = "this project has its own tests"
     else:
         reason = "neither -m nor --gate selects them"

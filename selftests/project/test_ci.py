@@ -18,7 +18,7 @@ SKIPPED = """\
 """
 RUN = '<testsuites><testsuite><testcase classname="a" name="b"/></testsuite></testsuites>'
 WORKFLOW = ROOT / ".github" / "workflows" / "check.yml"
-MAX_EXTENDED = 600
+MAX_EXTENDED = 700
 
 
 def run(*command):

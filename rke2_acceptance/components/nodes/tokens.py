@@ -123,7 +123,8 @@ class Tokens(Observer):
         """Return whether the server's last start has changed its file with both tokens."""
         paths = " ".join(f"{DATA_DIR}/server/{name}" for name in _FILES_OF_A_START)
         script = f'stat -L -c "%Y %n" {paths} 2>/dev/null; echo end'
-        result = yield build_root_request(self.cluster, server, script)
+        # The transport must replace the default paths with those of the server's `data-dir`.
+        result = yield replace(build_root_request(self.cluster, server, script), is_literal=False)
         return parse_stdout(require_success(result), parse_passwd_state)
 
     @query

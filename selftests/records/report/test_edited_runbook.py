@@ -156,9 +156,9 @@ def test_an_approval_lists_later_edits_attestations_and_deviations(done):
     assert list_changes(done) == []
     declare(done, edits=[["C.8", "1"]])
     done.decide("0.3", "ATTESTED", attested=ADA | {"text": "on staging only"})
-    done.add(LineKind.DEVIATION, gate="G", deviation="runs before F")
+    done.add(LineKind.DEVIATION, gate="G.6", deviation="ran by hand")
     assert list_changes(done) == [
         "C.7, C.8: new or changed test",
         "0.3: new attestation",
-        "G: deviation: runs before F",
+        "G.6: deviation: ran by hand",
     ]

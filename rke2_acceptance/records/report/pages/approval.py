@@ -12,7 +12,6 @@ from rke2_acceptance.common.messages.text import format_first_names
 from rke2_acceptance.common.messages.times import parse_utc
 from rke2_acceptance.procedures.gates import STEPS, get_rules
 from rke2_acceptance.procedures.model.procedure import TaskGraph
-from rke2_acceptance.procedures.runbook.bring_up import DONE_CRITERIA
 from rke2_acceptance.records.applylog.describe import (
     ATTESTATION_FACT,
     Attestation,
@@ -108,7 +107,9 @@ def count_free_lines(
     )
     taken = max(1, taken + len(cards[3:4]) + sum(map(_count_lines, open_texts)))
     if runbook_texts:
-        taken += _count_lines(*runbook_texts) + len(standing.rows) - len(DONE_CRITERIA)
+        rows = (item.criterion for item in standing.progress.items)
+        own_rows = sum(bool(row.own_gates) and not row.attest_as for row in rows)
+        taken += _count_lines(*runbook_texts) + own_rows
     if approval:
         changes = shorten_changes(approval.changes)
         taken += 1 + (_count_lines("Changed since", *changes) if changes else 0)

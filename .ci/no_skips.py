@@ -3,8 +3,6 @@
 Usage: python .ci/no_skips.py JUNIT-XML...
 """
 
-from __future__ import annotations
-
 import sys
 from pathlib import Path
 from xml.etree import ElementTree as ET

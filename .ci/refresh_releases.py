@@ -6,8 +6,6 @@ Only the list `releases` is rewritten. A row that begins or ends with a release 
 has no tag is kept as it is, so that an outdated clone cannot remove what is known.
 """
 
-from __future__ import annotations
-
 import argparse
 import json
 import re

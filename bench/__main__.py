@@ -1,9 +1,6 @@
 """Compares this suite with testinfra and Ansible on the embedded lab, once they are connected."""
 
-from __future__ import annotations
-
 import argparse
-from typing import TYPE_CHECKING
 
 from bench.contestants import CONTESTANTS, SUITE_NAME
 from bench.figures import (
@@ -17,10 +14,8 @@ from bench.figures import (
 )
 from bench.lab_testbed import start_bench_lab
 from bench.turn import prepare_other_tools, run_turn
-
-if TYPE_CHECKING:
-    from bench.lab_testbed import BenchLab
-    from bench.relay import RelayProcess
+lazy from bench.lab_testbed import BenchLab
+lazy from bench.relay import RelayProcess
 
 _COMMAND_REPETITIONS = 5
 _SLOW_TOOLS = ("testinfra ssh", "ansible")

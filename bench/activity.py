@@ -1,7 +1,5 @@
 """Tells whether the benchmark's processes are computing, or are all waiting for the network."""
 
-from __future__ import annotations
-
 import os
 from collections import defaultdict
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """Compares the cost of `backup verify` with that of `etcdutl snapshot restore`."""
 
-from __future__ import annotations
-
 import argparse
 import hashlib
 import os
@@ -17,6 +15,9 @@ from typing import IO, Final, NamedTuple
 
 from bench.figures import format_markdown_table, report_goals
 from machines.gobuild import ETCD_MODULE, build_go_module
+lazy from rke2_acceptance.components.backup.bbolt import HEADER_BYTES, find_meta
+lazy from rke2_acceptance.lab.components.etcd.stored_objects import encrypt_secret
+lazy from selftests.components.backup import builder
 
 _SMALL: Final = 50
 _LARGE: Final = 500
@@ -87,10 +88,6 @@ def _measure_size(etcdutl: Path, megabytes: int, rounds: int) -> dict[str, Cost]
 
 def _write_backup(etcdutl: Path, directory: Path, megabytes: int) -> Path:
     """Write a token and a snapshot whose pages etcd has laid out, and return its path."""
-    from rke2_acceptance.components.backup.bbolt import HEADER_BYTES, find_meta  # noqa: PLC0415
-    from rke2_acceptance.lab.components.etcd.stored_objects import encrypt_secret  # noqa: PLC0415
-    from selftests.components.backup import builder  # noqa: PLC0415
-
     generator = random.Random(1)  # noqa: S311
 
     def build_write(number: int) -> tuple[str, bytes]:

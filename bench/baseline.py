@@ -1,16 +1,12 @@
 """Provides release 0.3.0, with which some benchmarks compare this checkout."""
 
-from __future__ import annotations
-
 import shutil
 import subprocess
-from typing import TYPE_CHECKING, Final
+from pathlib import Path
+from typing import Final
 
 from bench.command import run_python
 from rke2_acceptance.common.workstation.installation import SUITE_DIR
-
-if TYPE_CHECKING:
-    from pathlib import Path
 
 _BASELINE_COMMIT: Final = "1354841ea6543a3107f18965ac9c3d17490c1c9c"
 

@@ -7,23 +7,18 @@ A real node needs minutes for its upgrade and its settling time. That time is no
 added once for each batch.
 """
 
-from __future__ import annotations
-
 import argparse
 import time
+from collections.abc import Sequence
 from concurrent.futures import ThreadPoolExecutor
-from typing import TYPE_CHECKING, Final, NamedTuple
+from typing import Final, NamedTuple
 
 import yaml
 
 from bench.command import read_suite_output, run_suite
 from bench.figures import format_markdown_table, report_goals
 from bench.lab_testbed import start_bench_lab
-
-if TYPE_CHECKING:
-    from collections.abc import Sequence
-
-    from bench.lab_testbed import BenchLab
+lazy from bench.lab_testbed import BenchLab
 
 _MAX_RATIO: Final = 0.25
 _TARGET: Final = "v1.36.4+rke2r1"

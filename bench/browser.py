@@ -1,7 +1,5 @@
 """Controls headless Chromium through the DevTools protocol."""
 
-from __future__ import annotations
-
 import base64
 import itertools
 import json
@@ -9,15 +7,13 @@ import shutil
 import subprocess
 import tempfile
 import time
+from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 from urllib.request import urlopen
 
 from websocket import WebSocketTimeoutException, create_connection
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
 
 _TIMEOUT_SECONDS: Final = 60.0
 _CHROMIUM_OPTIONS: Final = (

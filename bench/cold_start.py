@@ -1,18 +1,14 @@
 """Times the API queries and the logins to every node from the start of a process to its exit."""
 
-from __future__ import annotations
-
 import argparse
+from collections.abc import Mapping, Sequence
 from statistics import median
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from bench.contestants import SUITE_NAME
 from bench.figures import ROUND_TRIP_SECONDS, format_markdown_table, report_goals
 from bench.lab_testbed import start_bench_lab
 from bench.turn import measure_cold_start, prepare_other_tools
-
-if TYPE_CHECKING:
-    from collections.abc import Mapping, Sequence
 
 type Timings = dict[tuple[str, str], list[float]]
 """The durations on one cluster, by tool and action."""

@@ -1,16 +1,12 @@
 """Runs `rke2-acceptance` in a new process, and measures how long it takes."""
 
-from __future__ import annotations
-
 import resource
 import subprocess
 import sys
 import time
-from typing import TYPE_CHECKING, Final, NamedTuple
-
-if TYPE_CHECKING:
-    from collections.abc import Sequence
-    from pathlib import Path
+from collections.abc import Sequence
+from pathlib import Path
+from typing import Final, NamedTuple
 
 _MAIN: Final = "import rke2_acceptance.cli as cli; exit(cli.main())"
 

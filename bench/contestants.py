@@ -1,14 +1,15 @@
 """The clients that the benchmark compares: this suite, testinfra's backends and Ansible."""
 
-from __future__ import annotations
-
 import contextlib
 import subprocess
 import sys
 import warnings
 from collections import Counter
+from collections.abc import Callable, Iterable, Mapping
 from pathlib import Path
-from typing import TYPE_CHECKING, Protocol
+from typing import Protocol
+
+lazy import testinfra
 
 from rke2_acceptance.cluster.queries.requests import (
     CommandResult,
@@ -16,12 +17,11 @@ from rke2_acceptance.cluster.queries.requests import (
     HttpResponse,
     KubeGet,
 )
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable, Mapping
-
-    from bench.lab_testbed import BenchLab
-    from rke2_acceptance.cluster.queries.requests import Request, Result
+lazy from bench.gate_runs import run_gates
+lazy from bench.lab_testbed import BenchLab
+lazy from rke2_acceptance.cluster.queries.requests import Request, Result
+lazy from rke2_acceptance.cluster.transport.remote_client import RemoteClient
+lazy from rke2_acceptance.cluster.transport.ssh.bastion import BastionTransport
 
 SUITE_NAME = "this suite"
 _SAMPLE_COMMAND = "hostname"
@@ -60,8 +60,6 @@ class SuiteContestant:
 
     def __init__(self, testbed: BenchLab) -> None:
         # These are imported here so that they do not add to the other contestants' memory.
-        from rke2_acceptance.cluster.transport.remote_client import RemoteClient  # noqa: PLC0415
-        from rke2_acceptance.cluster.transport.ssh.bastion import BastionTransport  # noqa: PLC0415
 
         self._testbed = testbed
         self._client = RemoteClient(testbed.cluster, BastionTransport(testbed.cluster))
@@ -126,8 +124,6 @@ class SuiteContestant:
 
     def _run_gates(self, phase: str) -> None:
         """Run a phase's gates as a real run does, with its batch and then each test's requests."""
-        from bench.gate_runs import run_gates  # noqa: PLC0415
-
         run_gates(self._client, phase)
 
     def _send(self, requests: Iterable[Request]) -> None:
@@ -149,7 +145,6 @@ class TestinfraContestant:
     """
 
     def __init__(self, testbed: BenchLab, backend: str, *, shared: bool = False) -> None:
-        import testinfra  # noqa: PLC0415
 
         self._testbed = testbed
         self._sockets = testbed.socket_directory if shared else None

@@ -1,7 +1,5 @@
 """Counts the round trips of `health --ssh` and of a health run with an inventory."""
 
-from __future__ import annotations
-
 import argparse
 import re
 from functools import partial

@@ -1,13 +1,12 @@
 """Counts what a health run reads to explain thousands of failing pods, for `bench.health`."""
 
-from __future__ import annotations
-
+from collections.abc import Sequence
 from contextlib import closing
 from functools import partial
 from pathlib import Path
 from tempfile import TemporaryDirectory
 from types import SimpleNamespace
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 from unittest.mock import patch
 
 from bench.health_pods import serve_lab
@@ -24,13 +23,9 @@ from rke2_acceptance.lab.components.pods.faults import inject_pod_log
 from rke2_acceptance.operations.health.context import HealthContext
 from rke2_acceptance.operations.health.registry import list_run_checks, require_health_check
 from rke2_acceptance.session.examining import Examiner
-
-if TYPE_CHECKING:
-    from collections.abc import Sequence
-
-    from rke2_acceptance.cluster.inventory.cluster import Cluster
-    from rke2_acceptance.cluster.queries.requests import Request, Result
-    from rke2_acceptance.lab.model.world import World
+lazy from rke2_acceptance.cluster.inventory.cluster import Cluster
+lazy from rke2_acceptance.cluster.queries.requests import Request, Result
+lazy from rke2_acceptance.lab.model.world import World
 
 _LONG_LOG: Final = f"{'a long line ' * 40}\n" * 600 + "Error: the settings are not valid"
 _PODS_WITH_LOG: Final = 200

@@ -1,13 +1,8 @@
 """Formats the benchmarks' figures as Markdown, and compares the measurements with the goals."""
 
-from __future__ import annotations
-
+from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field
 from statistics import median
-from typing import TYPE_CHECKING
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable, Sequence
 
 MAX_ROUND_TRIPS = {"command": 2, "quorum": 20, "all_d2_queries": 12}
 MIN_LEAD_OVER_TESTINFRA = 2.0

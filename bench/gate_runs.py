@@ -1,13 +1,12 @@
 """Runs the tests of read-only gates without pytest, so that all of their requests are measured."""
 
-from __future__ import annotations
-
 import inspect
+from collections.abc import Callable, Mapping, Sequence
 from functools import cache, partial
 from importlib import import_module
 from pkgutil import iter_modules
 from types import SimpleNamespace
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
 from rke2_acceptance.cluster.queries.polling import poll_until
 from rke2_acceptance.cluster.transport.gate_reader import GateReader
@@ -21,13 +20,10 @@ from rke2_acceptance.session.batch import list_gate_requests
 from rke2_acceptance.session.marks import GATE_TESTS
 from rke2_acceptance.session.observers import OBSERVERS, get_observer_class
 from rke2_acceptance.session.order.prerequisites import get_gate_nodes
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Mapping, Sequence
-
-    from rke2_acceptance.cluster.inventory.cluster import Cluster, Node
-    from rke2_acceptance.cluster.queries.requests import Request, Result
-    from rke2_acceptance.procedures.gates import Gate
+lazy from rke2_acceptance.cluster.inventory.cluster import Cluster, Node
+lazy from rke2_acceptance.cluster.queries.requests import Request, Result
+lazy from rke2_acceptance.cluster.transport.api_client import BastionApiClient
+lazy from rke2_acceptance.procedures.gates import Gate
 
 GATES: Final = {
     "phase_c": [gate for gate in list_phase_gates(Phase.C) if not gate.needs_authorization],
@@ -102,7 +98,6 @@ def _run_test(gate: Gate, client: RemoteClient, node: Node | None, wait: object)
         fixtures["host"] = ClusterHost(client, node.name, get_reader=lambda: reader)
     if "kube" in names:
         # As in a real run, phase C does not import the kubernetes package.
-        from rke2_acceptance.cluster.transport.api_client import BastionApiClient  # noqa: PLC0415
 
         fixtures["kube"] = BastionApiClient(
             client, may_change=lambda: False, register_secret=str, get_reader=lambda: reader

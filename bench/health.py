@@ -1,14 +1,13 @@
 """Counts the round trips of a health run, and times it on a small and on a large cluster."""
 
-from __future__ import annotations
-
 import argparse
 import json
 import sys
 import time
+from collections.abc import Sequence
 from contextlib import closing
 from statistics import median
-from typing import TYPE_CHECKING, Final
+from typing import Final
 from unittest.mock import patch
 
 from bench.command import run_suite
@@ -25,13 +24,9 @@ from rke2_acceptance.operations.diagnosis.examination.object_reader import MAX_B
 from rke2_acceptance.operations.health.checks.firewall import check_server_ports
 from rke2_acceptance.operations.health.context import HealthContext
 from rke2_acceptance.operations.health.registry import list_run_checks
-
-if TYPE_CHECKING:
-    from collections.abc import Sequence
-
-    from bench.lab_testbed import BenchLab
-    from bench.relay import RelayProcess
-    from rke2_acceptance.cluster.inventory.cluster import Node
+lazy from bench.lab_testbed import BenchLab
+lazy from bench.relay import RelayProcess
+lazy from rke2_acceptance.cluster.inventory.cluster import Node
 
 _MAX_ROUND_TRIPS: Final = 15
 _ROUNDS_OF_0_4_0: Final = 5

@@ -4,14 +4,11 @@ kubectl lists the kinds of the read-only role on the same lab, with many pods. A
 `/metrics` page of 100 MB.
 """
 
-from __future__ import annotations
-
 import argparse
 import sys
 from functools import partial
 from pathlib import Path
 from tempfile import TemporaryDirectory
-from typing import TYPE_CHECKING
 
 from bench.figures import format_markdown_table, report_goals
 from bench.health_pods import add_pods, measure_command, serve_lab
@@ -19,9 +16,7 @@ from machines import conda, topology
 from rke2_acceptance.lab.api.objects import RESOURCE_TYPES
 from rke2_acceptance.lab.faults.api import api_fixed_response
 from rke2_acceptance.operations.health.permissions import list_needed_permissions
-
-if TYPE_CHECKING:
-    from rke2_acceptance.lab.model.world import World
+lazy from rke2_acceptance.lab.model.world import World
 
 _METRICS_BYTES = 100_000_000
 _MAX_MEGABYTES_WITH_LARGE_METRICS = 150

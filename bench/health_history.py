@@ -1,12 +1,11 @@
 """Measures the size of a year of scheduled health runs, and what their log costs later commands."""
 
-from __future__ import annotations
-
 import argparse
 import json
 import shutil
 from datetime import UTC, datetime, timedelta
-from typing import TYPE_CHECKING, Final, NamedTuple
+from pathlib import Path
+from typing import Final, NamedTuple
 
 import yaml
 
@@ -16,9 +15,6 @@ from bench.health_log import RUNS_PER_DAY, generate_health_log
 from bench.lab_testbed import BenchLab, start_bench_lab
 from rke2_acceptance.records.applylog.chain import read_log_lines
 from rke2_acceptance.records.applylog.state.log_state import LogReader
-
-if TYPE_CHECKING:
-    from pathlib import Path
 
 _MAX_HEALTH_CPU_RATIO: Final = 1.5
 _MAX_STEP_CPU_RATIO: Final = 2.0

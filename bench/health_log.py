@@ -4,14 +4,14 @@ The product's writer would lock, parse and sync the log for each line, and its r
 every unchanged run. Together they need about ten minutes for the runs of a year.
 """
 
-from __future__ import annotations
-
 import random
 import shutil
+from collections.abc import Container, Mapping, Sequence
 from contextlib import AbstractContextManager
 from dataclasses import replace
 from datetime import UTC, datetime, timedelta
-from typing import TYPE_CHECKING, Any, Final
+from pathlib import Path
+from typing import Any, Final
 
 from rke2_acceptance.cluster.queries.context import VALUES
 from rke2_acceptance.cluster.queries.findings import Finding, Level
@@ -24,12 +24,7 @@ from rke2_acceptance.records.applylog.private_directory import PrivateDirectory
 from rke2_acceptance.records.applylog.record import LineKind, LogLine, dict_or_empty, list_or_empty
 from rke2_acceptance.records.applylog.state import checkpoint
 from rke2_acceptance.records.applylog.state.log_state import LogState
-
-if TYPE_CHECKING:
-    from collections.abc import Container, Mapping, Sequence
-    from pathlib import Path
-
-    from rke2_acceptance.records.applylog.record import GateRecord
+lazy from rke2_acceptance.records.applylog.record import GateRecord
 
 RUNS_PER_DAY: Final = 96
 _DRIFT_PERIOD: Final = 24

@@ -4,8 +4,6 @@ This checkout and release 0.3.0 take turns on the same lab. Give the path of ano
 measure that one instead of this one.
 """
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import gc
@@ -13,12 +11,14 @@ import multiprocessing
 import os
 import subprocess
 import sys
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from functools import partial
+from multiprocessing.connection import Connection
 from pathlib import Path
 from statistics import median
 from tempfile import TemporaryDirectory, mkdtemp
-from typing import TYPE_CHECKING, NamedTuple
+from typing import NamedTuple
 
 import yaml
 
@@ -28,12 +28,7 @@ from rke2_acceptance.lab.api.objects import copy_json
 from rke2_acceptance.lab.model.phase import Phase
 from rke2_acceptance.lab.scenario import Scenario
 from rke2_acceptance.lab.server import Lab, LabSettings
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator, Sequence
-    from multiprocessing.connection import Connection
-
-    from rke2_acceptance.lab.model.world import World
+lazy from rke2_acceptance.lab.model.world import World
 
 _MAX_MEGABYTES = 250
 _MAX_CPU_RATIO = 1.2

@@ -1,28 +1,23 @@
 """Starts the embedded lab behind the relay, as the target for all contestants."""
 
-from __future__ import annotations
-
 import json
 import os
 import subprocess
 import sys
+from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass, replace
 from functools import cached_property, partial
 from pathlib import Path
 from tempfile import TemporaryDirectory
-from typing import TYPE_CHECKING
 
 from rke2_acceptance.cluster.inventory.loader import load_inventory
 from rke2_acceptance.cluster.queries.commands import KUBECTL
 from rke2_acceptance.cluster.queries.requests import HostCommand, KubeGet
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator
-
-    from bench.relay import RelayProcess
-    from rke2_acceptance.cluster.inventory.cluster import Cluster
-    from rke2_acceptance.cluster.queries.requests import Request
+lazy from bench.gate_runs import GATES, record_requests
+lazy from bench.relay import RelayProcess
+lazy from rke2_acceptance.cluster.inventory.cluster import Cluster
+lazy from rke2_acceptance.cluster.queries.requests import Request
 
 _SSH_CONFIG = """\
 Host {bastion.name}
@@ -123,7 +118,6 @@ class BenchLab:
     def record_gate_requests(self) -> None:
         """Run the measured gates once, and store their requests for the contestants' processes."""
         # The other tools' processes should not have to import the gates.
-        from bench.gate_runs import GATES, record_requests  # noqa: PLC0415
 
         for phase in GATES:
             sent = record_requests(self.cluster, phase)
@@ -161,7 +155,6 @@ def start_bench_lab(
         BenchLabError: The lab did not start.
     """
     # The relay needs asyncio, which the measured processes should not have to import.
-    from bench.relay import RelayProcess  # noqa: PLC0415
 
     with ExitStack() as stack:
         directory = Path(stack.enter_context(TemporaryDirectory(prefix="rke2-bench-")))

@@ -1,7 +1,5 @@
 """Counts the round trips of a whole network test on a small and on a large cluster."""
 
-from __future__ import annotations
-
 import argparse
 from functools import partial
 from typing import Final

@@ -1,7 +1,5 @@
 """Measures how the CPU time of a run grows with the number of a user's gates and of nodes."""
 
-from __future__ import annotations
-
 import argparse
 import tempfile
 from pathlib import Path

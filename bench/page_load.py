@@ -1,14 +1,13 @@
 """Measures how fast the apply log's page loads, for a short log and for a long one."""
 
-from __future__ import annotations
-
 import tempfile
 import time
+from collections.abc import Sequence
 from dataclasses import dataclass
 from datetime import UTC, datetime
 from pathlib import Path
 from statistics import median
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from bench import synthetic_log
 from bench.browser import Browser, find_chromium, start_browser
@@ -16,9 +15,6 @@ from bench.figures import format_markdown_table, report_goals
 from rke2_acceptance.records.applylog.chain import read_log_lines
 from rke2_acceptance.records.applylog.state.log_state import LogExcerpt, LogState
 from rke2_acceptance.records.report.pages import render
-
-if TYPE_CHECKING:
-    from collections.abc import Sequence
 
 LONG_LOG_ENTRIES: Final = 10_000
 SHORT_LOG_ENTRIES: Final = 100

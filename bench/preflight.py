@@ -1,7 +1,5 @@
 """Times `preflight` on bare machines, and counts its paths and its round trips."""
 
-from __future__ import annotations
-
 import argparse
 import json
 from functools import partial

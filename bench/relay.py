@@ -9,8 +9,6 @@ benchmark is asleep, so that a slow or busy machine does not split one delivery 
 can merge two deliveries, so the lowest of several counts is the best estimate.
 """
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import contextlib
@@ -18,14 +16,12 @@ import os
 import socket
 import subprocess
 import sys
+from collections.abc import Callable
 from dataclasses import dataclass, field
 from functools import partial
-from typing import IO, TYPE_CHECKING
+from typing import IO
 
 from bench.activity import is_any_process_busy
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
 
 _CHUNK_BYTES = 65536
 SILENCE_SECONDS = 0.1

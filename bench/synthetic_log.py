@@ -1,23 +1,18 @@
 """Generates a long apply log with runs of every phase, evidence, drills and attestations."""
 
-from __future__ import annotations
-
+from collections.abc import Iterator
 from dataclasses import dataclass, field
 from datetime import UTC, datetime, timedelta
-from typing import TYPE_CHECKING, Any, Final
+from pathlib import Path
+from typing import Any, Final
 
 from rke2_acceptance.common.findings.verdicts import Verdict
 from rke2_acceptance.procedures.gates import GATES, GateScope
 from rke2_acceptance.records.applylog import chain
 from rke2_acceptance.records.applylog.canonical_json import format_timestamp
 from rke2_acceptance.records.applylog.record import EMPTY_HEAD, GateRecord, LineKind, LogLine
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
-    from pathlib import Path
-
-    from rke2_acceptance.procedures.gates import Gate
-    from rke2_acceptance.records.applylog.record import LogHead
+lazy from rke2_acceptance.procedures.gates import Gate
+lazy from rke2_acceptance.records.applylog.record import LogHead
 
 NODES: Final[dict[str, list[str]]] = {
     GateScope.CONTROL_PLANE.value: ["rke-cp01", "rke-cp02", "rke-cp03"],

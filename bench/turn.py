@@ -3,8 +3,6 @@
 It prints one JSON object with the duration of each action and the peak memory.
 """
 
-from __future__ import annotations
-
 import argparse
 import json
 import resource
@@ -13,14 +11,12 @@ import signal
 import subprocess
 import sys
 import time
+from collections.abc import Callable
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from bench.contestants import CONTESTANTS, SUITE_NAME, BenchError
 from bench.lab_testbed import BenchLab
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
 
 _KIB_PER_MIB = 1024
 

@@ -1,20 +1,16 @@
 """Measures the cost of `upgrade node` and the logins of `upgrade next`, on 6 and on 100 nodes."""
 
-from __future__ import annotations
-
 import argparse
 import json
-from typing import TYPE_CHECKING, Final, NamedTuple
+from typing import Final, NamedTuple
 
 import yaml
 
 from bench.command import Seconds, run_suite
 from bench.figures import format_markdown_table, report_goals
 from bench.lab_testbed import start_bench_lab
-
-if TYPE_CHECKING:
-    from bench.lab_testbed import BenchLab
-    from bench.relay import RelayProcess
+lazy from bench.lab_testbed import BenchLab
+lazy from bench.relay import RelayProcess
 
 # The node's own health checks take three rounds of commands, each of which opens an SSH channel.
 # A host's first command with sudo goes alone, so that a refusal cannot lock the account.

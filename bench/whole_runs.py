@@ -1,23 +1,19 @@
 """Times whole runs of phases D and D2, and compares them with those of release 0.3.0."""
 
-from __future__ import annotations
-
 import argparse
 import sys
 from collections import defaultdict
+from collections.abc import Iterable
 from pathlib import Path
 from statistics import median
 from tempfile import TemporaryDirectory
-from typing import TYPE_CHECKING, Final, NamedTuple
+from typing import Final, NamedTuple
 
 from bench.baseline import prepare_baseline
 from bench.command import Seconds, run_python
 from bench.figures import ROUND_TRIP_SECONDS, format_markdown_table, report_goals
 from bench.lab_testbed import start_bench_lab
 from rke2_acceptance.common.workstation.installation import SUITE_DIR
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable
 
 _MAX_EXTRA_SECONDS: Final = {6: 3.0, 100: 8.0}
 """How much longer than with release 0.3.0 a run may take, by the number of nodes."""

@@ -8,15 +8,12 @@ server or a network. Zensical and MkDocs use Python-Markdown, which reads nested
 and Zensical's search from a directory loads a script from a CDN by default.
 """
 
-from __future__ import annotations
-
 import re
 import tomllib
 from pathlib import Path
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
-if TYPE_CHECKING:
-    from sphinx.application import Sphinx
+lazy from sphinx.application import Sphinx
 
 _ROOT: Final = Path(__file__).resolve().parents[1]
 _CONTENTS: Final = _ROOT / "docs/README.md"

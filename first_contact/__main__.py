@@ -1,7 +1,5 @@
 """Installs RKE2 on a throwaway host, and tries the suite's checks, an upgrade and a restore."""
 
-from __future__ import annotations
-
 import argparse
 import os
 import re

@@ -1,19 +1,15 @@
 """The throwaway host, and the refusals that keep the script away from any other cluster."""
 
-from __future__ import annotations
-
 import platform
 import shlex
 import socket
 import subprocess
 import time
+from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
 from pathlib import Path
-from typing import TYPE_CHECKING, Final
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
+from typing import Final
 
 DATA_DIR: Final = "/var/lib/rancher/rke2"
 KUBECONFIG: Final = "/etc/rancher/rke2/rke2.yaml"

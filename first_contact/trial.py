@@ -1,7 +1,5 @@
 """The steps of a trial: preflight, installation, health, a backup, an upgrade and a restore."""
 
-from __future__ import annotations
-
 import os
 import re
 import shlex

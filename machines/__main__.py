@@ -1,7 +1,5 @@
 """The command line of the machines lab, `python -m machines`."""
 
-from __future__ import annotations
-
 import argparse
 import os
 import signal

@@ -3,16 +3,15 @@
 It runs the suite against the healthy lab, then with drills, and then with each fault.
 """
 
-from __future__ import annotations
-
 import shutil
 import sys
 import time
+from collections.abc import Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from dataclasses import dataclass, field
 from functools import partial
-from typing import TYPE_CHECKING
+from pathlib import Path
 
 from machines import (
     ceph_secret,
@@ -66,14 +65,9 @@ from machines.pods.stages import POD_SELECTIONS, run_pod_stages
 from machines.stages import STANDALONE_STAGES, Stage, resolve_selection
 from machines.suite import UnexpectedResultError
 from machines.tofu_cases import CASES
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator, Sequence
-    from pathlib import Path
-
-    from machines.expectation import Expectation
-    from machines.fault import Fault
-    from machines.suite import SuiteRun
+lazy from machines.expectation import Expectation
+lazy from machines.fault import Fault
+lazy from machines.suite import SuiteRun
 
 
 @dataclass(slots=True)

@@ -1,7 +1,5 @@
 """Builds everything that is cached: the host tools, programs, base image and RKE2 layer."""
 
-from __future__ import annotations
-
 import os
 import platform
 import shutil

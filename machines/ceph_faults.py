@@ -1,7 +1,5 @@
 """Faults in the routing to Ceph: on the gateway, on the monitor and in the diagnostic tools."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from machines import gateway, network, topology

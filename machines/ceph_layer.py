@@ -1,14 +1,10 @@
 """The layer with Ceph's manager, OSD and clients, which only phase F needs."""
 
-from __future__ import annotations
-
 import os
-from typing import TYPE_CHECKING, Final
+from pathlib import Path
+from typing import Final
 
 from machines.pods.programs import build_package_layer
-
-if TYPE_CHECKING:
-    from pathlib import Path
 
 CLIENT_DIR: Final = "opt/ceph-client"
 """A tree with only `ceph`, `rbd` and their libraries, to copy into a machine that is running."""

@@ -1,7 +1,5 @@
 """The bastion's infrastructure checkout, in which one commit enables Ceph routing (F1)."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from machines import topology

@@ -1,7 +1,5 @@
 """The Secret with the Ceph user's key, which the operator creates in phase F2."""
 
-from __future__ import annotations
-
 import json
 from typing import Final
 

@@ -1,18 +1,14 @@
 """Ceph's manager, an OSD that keeps its data in memory, the pool, and the workers' clients."""
 
-from __future__ import annotations
-
 import json
 import uuid
-from typing import TYPE_CHECKING, Final
+from pathlib import Path
+from typing import Final
 
 from machines import ceph_layer, monitors, topology, workstation
 from machines.commands import run_command
 from machines.console import progress_step
 from machines.container import Container
-
-if TYPE_CHECKING:
-    from pathlib import Path
 
 POOL: Final = "kubernetes"
 DRIVER_USER: Final = "kubernetes"

@@ -1,15 +1,15 @@
 """Compares the gates that precede the RBD driver with a real `rbd create` on every worker."""
 
-from __future__ import annotations
-
 import shutil
 import time
 import uuid
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import contextmanager, nullcontext
+from contextlib import AbstractContextManager, contextmanager, nullcontext
 from dataclasses import dataclass
 from functools import partial
-from typing import TYPE_CHECKING, Final
+from pathlib import Path
+from typing import Final
 
 from machines import (
     ceph_secret,
@@ -28,13 +28,7 @@ from machines.commands import format_tail
 from machines.container import Container
 from machines.expectation import ALL_GATES, ATTESTED, FAIL, PASS, Expectation, select_gates
 from machines.suite import UnexpectedResultError
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator, Mapping, Sequence
-    from contextlib import AbstractContextManager
-    from pathlib import Path
-
-    from machines.topology import Machine
+lazy from machines.topology import Machine
 
 _GATES: Final = (*expectations.F1_MEASURED_GATES, "F2.enc-i", "F2.pre", "F2.enc-ii")
 _WRONG_FSID: Final = "7d0c5b1e-42aa-4f6b-8c39-5e1d2a6f9b07"

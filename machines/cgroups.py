@@ -4,20 +4,16 @@ Only those processes keep the namespaces, mounts and bridges alive. When the gro
 of the lab is left in the kernel.
 """
 
-from __future__ import annotations
-
 import errno
 import os
 import shlex
 import signal
 import time
+from collections.abc import Iterable
 from pathlib import Path
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from machines.errors import LabError
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable
 
 _ROOT_CGROUP: Final = "rke2-acceptance"
 _CGROUP_MOUNT: Final = Path("/sys/fs/cgroup")

@@ -1,22 +1,17 @@
 """Installs keepalived and RKE2 on the control planes as an operator would, and checks them."""
 
-from __future__ import annotations
-
 import json
 import secrets
+import subprocess
+from collections.abc import Sequence
 from functools import partial
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
 from machines import node_settings, render, tarballs, topology
 from machines.console import progress_step
 from machines.container import Container
 from machines.pki import ClusterPki
-
-if TYPE_CHECKING:
-    import subprocess
-    from collections.abc import Sequence
-
-    from machines.topology import Machine
+lazy from machines.topology import Machine
 
 DATA_DIR: Final = "/var/lib/rancher/rke2"
 CONFIG_PATH: Final = "/etc/rancher/rke2/config.yaml"

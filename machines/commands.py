@@ -1,15 +1,11 @@
 """Runs commands on the host and includes the end of their output in errors."""
 
-from __future__ import annotations
-
 import subprocess
-from typing import TYPE_CHECKING, Final
+from collections.abc import Mapping, Sequence
+from pathlib import Path
+from typing import Final
 
 from machines.errors import LabError
-
-if TYPE_CHECKING:
-    from collections.abc import Mapping, Sequence
-    from pathlib import Path
 
 _TAIL_LINES: Final = 15
 # The command's children and mounts end with this process, even if it is killed.

@@ -1,18 +1,14 @@
 """Installs prebuilt programs from conda-forge into the cache."""
 
-from __future__ import annotations
-
 import hashlib
 import shutil
-from typing import TYPE_CHECKING, Final
+from pathlib import Path
+from typing import Final
 
 from machines import dirs, topology
 from machines.commands import run_command
 from machines.console import progress_step
 from machines.errors import LabError
-
-if TYPE_CHECKING:
-    from pathlib import Path
 
 HELM_PACKAGES: Final = ("kubernetes-helm=3.19.0",)
 OPENTOFU_PACKAGES: Final = (f"opentofu={topology.OPENTOFU_VERSION}",)

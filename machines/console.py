@@ -1,15 +1,11 @@
 """Prints progress lines that say what is running and how long it took."""
 
-from __future__ import annotations
-
 import sys
 import threading
 import time
+from collections.abc import Iterator
 from contextlib import contextmanager
-from typing import TYPE_CHECKING, Final
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
+from typing import Final
 
 _HEARTBEAT_INTERVAL_SECONDS: Final = 15.0
 

@@ -1,26 +1,21 @@
 """One machine as a systemd-nspawn container: its disk, its startup and commands inside it."""
 
-from __future__ import annotations
-
 import contextlib
 import shlex
 import shutil
 import subprocess
 import time
 import uuid
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from pathlib import Path
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from machines import cgroups, dirs, network, topology
 from machines.commands import format_tail, run_command
 from machines.errors import LabError
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Sequence
-
-    from machines.build import Layers
-    from machines.topology import Machine
+lazy from machines.build import Layers
+lazy from machines.topology import Machine
 
 _BOOT_TIMEOUT_SECONDS: Final = 60.0
 _POLL_INTERVAL_SECONDS: Final = 0.1

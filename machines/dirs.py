@@ -1,16 +1,12 @@
 """The lab's directories: a cache for build results, and the state of the running lab."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import tempfile
+from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
-from typing import TYPE_CHECKING, Final
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
+from typing import Final
 
 PROJECT_ROOT: Final = Path(__file__).resolve().parent.parent
 

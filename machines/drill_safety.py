@@ -1,22 +1,17 @@
 """The `drill-safety` stage: drills spare etcd's leader, and never pass through an outage."""
 
-from __future__ import annotations
-
 import shutil
+from collections.abc import Iterator
 from contextlib import contextmanager
-from typing import TYPE_CHECKING, Final
+from pathlib import Path
+from typing import Final
 
 from machines import cluster, freeze, lab, suite, topology
 from machines.commands import format_tail
 from machines.container import Container
 from machines.expectations import AUTHORIZE_OPTION
 from machines.suite import UnexpectedResultError, require_texts
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
-    from pathlib import Path
-
-    from machines.steps import Step
+lazy from machines.steps import Step
 
 _SERVERS: Final = tuple(map(Container, topology.CONTROL_PLANES))
 _FIREWALL_TABLE: Final = "closed_vip"

@@ -1,7 +1,5 @@
 """Faults of encryption at rest, in one server's configuration and in the data in etcd."""
 
-from __future__ import annotations
-
 import json
 from typing import Final
 

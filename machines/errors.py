@@ -1,7 +1,5 @@
 """The exception that the lab raises."""
 
-from __future__ import annotations
-
 
 class LabError(Exception):
     """The lab cannot continue. The message names the machine or step, the problem and the fix."""

@@ -1,12 +1,8 @@
 """The expected verdicts, exit status and output of one pytest run."""
 
-from __future__ import annotations
-
+from collections.abc import Mapping
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Final
-
-if TYPE_CHECKING:
-    from collections.abc import Mapping
+from typing import Final
 
 PASS: Final = frozenset({"PASS"})
 ATTESTED: Final = frozenset({"ATTESTED"})

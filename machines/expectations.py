@@ -1,8 +1,7 @@
 """The results that the suite must give on the healthy lab and under each fault."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, Final
+from collections.abc import Mapping
+from typing import Final
 
 from machines import topology
 from machines.expectation import (
@@ -18,9 +17,6 @@ from machines.expectation import (
     select_gates,
 )
 from rke2_acceptance.procedures.gates import Phase, list_phase_gates
-
-if TYPE_CHECKING:
-    from collections.abc import Mapping
 
 AUTHORIZE_OPTION: Final = "--authorize=lead"
 

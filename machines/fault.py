@@ -1,17 +1,12 @@
 """A fault of the running lab, which breaks one thing until it is undone."""
 
-from __future__ import annotations
-
+from collections.abc import Callable
 from dataclasses import dataclass
-from typing import TYPE_CHECKING
+from pathlib import Path
 
 from machines import dirs, lab, topology
 from machines.console import print_line
 from machines.errors import LabError
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-    from pathlib import Path
 
 
 @dataclass(frozen=True, slots=True)

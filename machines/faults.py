@@ -1,9 +1,8 @@
 """The faults of the control planes, and the list of all faults of the lab."""
 
-from __future__ import annotations
-
 import json
-from typing import TYPE_CHECKING, Final
+from pathlib import Path
+from typing import Final
 
 from machines import (
     ceph_faults,
@@ -24,9 +23,6 @@ from machines.container import Container
 from machines.errors import LabError
 from machines.fault import Fault
 from machines.pods.faults import POD_FAULTS
-
-if TYPE_CHECKING:
-    from pathlib import Path
 
 _SETTLE_TIMEOUT_SECONDS: Final = 90.0
 _FIRST_SERVER, _SECOND_SERVER, _THIRD_SERVER = (

@@ -1,14 +1,14 @@
 """The `freeze` stage: F6 refuses a closed port, and the printed commands lead out of a FREEZE."""
 
-from __future__ import annotations
-
 import re
 import shlex
 import shutil
 import time
+from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Final
+from pathlib import Path
+from typing import Final
 
 from machines import cluster, interrupted_restore, lab, suite, tarballs, topology
 from machines.commands import format_tail
@@ -18,12 +18,7 @@ from machines.operator_login import create_operator_login
 from machines.pods.restore.operator import REFUSED_STATUS, Operator
 from machines.steps import run_until_failure
 from machines.suite import UnexpectedResultError, require_texts
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
-    from pathlib import Path
-
-    from machines.steps import Step
+lazy from machines.steps import Step
 
 _SERVERS: Final = tuple(map(Container, topology.CONTROL_PLANES))
 _AFTER_RESET: Final = interrupted_restore.InterruptionCase(

@@ -1,7 +1,5 @@
 """Configures the gateway as the `nat_gateway` role does, with or without Ceph routing (F1)."""
 
-from __future__ import annotations
-
 import json
 from typing import Final
 

@@ -1,20 +1,15 @@
 """The saved OpenTofu plan on the bastion that adds the gateway's Ceph NIC (runbook, F0)."""
 
-from __future__ import annotations
-
 import hashlib
-from typing import TYPE_CHECKING, Final
+from collections.abc import Sequence
+from typing import Final
 
 from machines import ceph_routing, tofu, topology, workstation
 from machines.console import progress_step
 from machines.container import Container
 from machines.errors import LabError
 from machines.tofu import ADD_CEPH_NIC, Workspace
-
-if TYPE_CHECKING:
-    from collections.abc import Sequence
-
-    from machines.tofu import FileChange
+lazy from machines.tofu import FileChange
 
 _BASTION: Final = Container(topology.BASTION)
 _HOME: Final = f"/home/{topology.SSH_USER}"

@@ -1,7 +1,5 @@
 """Faults of the saved plan on the bastion."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from machines import gateway_plan, tofu, tofu_changes, topology

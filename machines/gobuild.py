@@ -3,22 +3,18 @@
 etcd and CoreDNS are compiled because Debian 12 and conda-forge have no recent packages of them.
 """
 
-from __future__ import annotations
-
 import hashlib
 import os
 import shutil
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 from pathlib import Path
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from machines import dirs, topology
 from machines.commands import run_command
 from machines.console import progress_step
 from machines.errors import LabError
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable, Mapping
 
 PROXMOX_PROVIDER: Final = "terraform-provider-proxmox"
 STATIC_POD_PROGRAMS: Final = (

@@ -1,14 +1,14 @@
 """Runs `rke2-acceptance health` against the lab, and checks what it prints."""
 
-from __future__ import annotations
-
 import json
 import re
+import subprocess
 import sys
 import time
+from collections.abc import Mapping, Sequence
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
 import yaml
 
@@ -16,12 +16,7 @@ from machines import cluster, commands, dirs, lab, network, tarballs, topology, 
 from machines.commands import format_tail
 from machines.container import Container
 from machines.suite import UnexpectedResultError
-
-if TYPE_CHECKING:
-    import subprocess
-    from collections.abc import Mapping, Sequence
-
-    from machines.topology import Machine
+lazy from machines.topology import Machine
 
 _SKIPPED_CHECKS: Final = frozenset({"cilium", "hubble"})
 # The machines share the host's clock, disk and memory, and the lab cannot change their state.

@@ -1,11 +1,7 @@
 """Compares a health run on the discovered lab with one that uses the lab's written inventory."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, Any, Final
-
-if TYPE_CHECKING:
-    from collections.abc import Mapping
+from collections.abc import Mapping
+from typing import Any, Final
 
 LEFT_OUT: Final = "left out"
 KNOWN_DIFFERENCES: Final = {

@@ -1,26 +1,20 @@
 """Five real faults, each of which `rke2-acceptance health` must report as exactly one failure."""
 
-from __future__ import annotations
-
 import json
 import re
-from contextlib import contextmanager
+from collections.abc import Callable, Iterator
+from contextlib import AbstractContextManager, contextmanager
 from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
 from functools import partial
-from typing import TYPE_CHECKING, Final
+from pathlib import Path
+from typing import Final
 
 from machines import cluster, health, lab, topology, workers
 from machines.container import Container
 from machines.errors import LabError
 from machines.suite import UnexpectedResultError
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator
-    from contextlib import AbstractContextManager
-    from pathlib import Path
-
-    from machines.steps import Step
+lazy from machines.steps import Step
 
 _SERVERS: Final = tuple(Container(machine) for machine in topology.CONTROL_PLANES)
 _WORKER: Final = Container(topology.WORKERS[0])

@@ -1,16 +1,12 @@
 """The base image of every machine: Debian, bootstrapped once and kept in the cache."""
 
-from __future__ import annotations
-
 import hashlib
-from typing import TYPE_CHECKING, Final
+from pathlib import Path
+from typing import Final
 
 from machines import dirs, topology
 from machines.commands import run_command
 from machines.console import progress_step
-
-if TYPE_CHECKING:
-    from pathlib import Path
 
 DEBIAN_SUITE: Final = "bookworm"
 PACKAGES: Final = (

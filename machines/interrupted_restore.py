@@ -1,9 +1,8 @@
 """Interrupts the restore drill by killing pytest or cutting off the bastion."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Final
+from pathlib import Path
+from typing import Final
 
 import yaml
 
@@ -11,9 +10,6 @@ from machines import commands, lab, network, suite, topology
 from machines.container import Container
 from machines.expectations import AUTHORIZE_OPTION
 from machines.suite import UnexpectedResultError
-
-if TYPE_CHECKING:
-    from pathlib import Path
 
 _UNDO_TIMER_SECONDS: Final = 25
 _SEAL_SCRIPT_PATH: Final = "/var/lib/rancher/rke2-acceptance/seal/seal.sh"

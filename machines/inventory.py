@@ -1,15 +1,10 @@
 """The inventory of the running lab."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, Final
+from collections.abc import Mapping
+from typing import Final
 
 from machines import ceph_routing, render, tarballs, tofu, topology
-
-if TYPE_CHECKING:
-    from collections.abc import Mapping
-
-    from machines.topology import Machine
+lazy from machines.topology import Machine
 
 LIMITS: Final = {
     "vip_holds": 2,

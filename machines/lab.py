@@ -1,7 +1,5 @@
 """Starts, stops and checks the lab as a whole, and keeps its state on disk."""
 
-from __future__ import annotations
-
 import contextlib
 import dataclasses
 import fcntl
@@ -10,8 +8,10 @@ import os
 import secrets
 import shutil
 import time
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import asdict, dataclass
-from typing import TYPE_CHECKING, Final
+from pathlib import Path
+from typing import Final
 
 from machines import (
     ceph_layer,
@@ -39,12 +39,7 @@ from machines.container import Container
 from machines.errors import LabError
 from machines.pki import CertificateAuthority, CertificatePair
 from machines.pods import cluster as pod_cluster
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator, Mapping, Sequence
-    from pathlib import Path
-
-    from machines.build import Layers
+lazy from machines.build import Layers
 
 INVENTORY_FILE_NAME: Final = "inventory.yaml"
 _STATE_FILE_NAME: Final = "lab.json"

@@ -1,7 +1,5 @@
 """The RKE2 layer above the base image, with the built programs and the fake `rke2`."""
 
-from __future__ import annotations
-
 import compileall
 import hashlib
 import os

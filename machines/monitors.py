@@ -1,16 +1,12 @@
 """The Ceph monitor: Debian's ceph-mon as a quorum of one, and what all daemons share."""
 
-from __future__ import annotations
-
 import uuid
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from machines import topology
 from machines.console import progress_step
 from machines.container import Container
-
-if TYPE_CHECKING:
-    from machines.build import Layers
+lazy from machines.build import Layers
 
 MONITOR_UNIT: Final = "ceph-mon.service"
 CONFIG_PATH: Final = "/etc/ceph/ceph.conf"

@@ -1,7 +1,5 @@
 """The only file system that the lab mounts on the host: a small disk that fills up quickly."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Final
 

@@ -3,8 +3,6 @@
 Neither is named or mounted anywhere. A sleeping process holds each, so both end with the lab.
 """
 
-from __future__ import annotations
-
 import subprocess
 from typing import Final
 

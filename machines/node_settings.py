@@ -1,18 +1,14 @@
 """RKE2's own settings that adapt a real release to the lab's machines."""
 
-from __future__ import annotations
-
 import json
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
 import yaml
 
 from machines import topology
 from machines.guest.paths import AGENT, CONFIG
 from machines.guest.real import registry, settings
-
-if TYPE_CHECKING:
-    from machines.container import Container
+lazy from machines.container import Container
 
 _KUBELET_CONFIG: Final = "/etc/machines-lab/kubelet.conf"
 

@@ -1,23 +1,18 @@
 """A new operator's account: an installed wheel, an SSH configuration and a key in an agent."""
 
-from __future__ import annotations
-
 import shlex
 import subprocess
 import sys
 import sysconfig
 import tempfile
+from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
 from pathlib import Path
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from machines import commands, dirs, network, topology
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
-
-    from machines.topology import Machine
+lazy from machines.topology import Machine
 
 SERVER_ALIAS: Final = "my-server"
 UNPRIVILEGED_USER_ID: Final = 61000

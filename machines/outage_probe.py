@@ -1,15 +1,15 @@
 """Measures a drill's outage independently, by probing the API from the bastion."""
 
-from __future__ import annotations
-
 import base64
 import json
 import subprocess
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass
 from datetime import datetime
 from itertools import groupby
-from typing import TYPE_CHECKING, Any, Final
+from pathlib import Path
+from typing import Any, Final
 
 import yaml
 
@@ -17,10 +17,6 @@ from machines import cluster, topology
 from machines.container import Container
 from machines.errors import LabError
 from machines.suite import UnexpectedResultError
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator, Mapping, Sequence
-    from pathlib import Path
 
 _TOLERANCE_SECONDS: Final = 0.5
 """The allowed difference between the suite's measurement and the bastion's."""

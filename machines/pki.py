@@ -3,12 +3,11 @@
 Paths are relative to `/var/lib/rancher/rke2`. Keys are EC P-256, as k3s makes them.
 """
 
-from __future__ import annotations
-
 import datetime
 import ipaddress
+from collections.abc import Sequence
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from cryptography import x509
 from cryptography.hazmat.primitives import hashes, serialization
@@ -16,11 +15,7 @@ from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
 from machines import topology
-
-if TYPE_CHECKING:
-    from collections.abc import Sequence
-
-    from machines.topology import Machine
+lazy from machines.topology import Machine
 
 _YEAR: Final = datetime.timedelta(days=365)
 _CLOCK_SKEW_MARGIN: Final = datetime.timedelta(minutes=5)

@@ -1,17 +1,13 @@
 """Searches the suite's reports and output for the secret values that the lab planted."""
 
-from __future__ import annotations
-
 import base64
 import re
-from typing import TYPE_CHECKING, Final
+from collections.abc import Mapping
+from pathlib import Path
+from typing import Final
 
 from machines import ceph_secret, cluster, dirs, tofu, topology, workstation
 from machines.container import Container
-
-if TYPE_CHECKING:
-    from collections.abc import Mapping
-    from pathlib import Path
 
 _ENCRYPTION_KEY_PATTERN: Final = re.compile(r'"secret": *"([^"]+)"')
 

@@ -1,7 +1,5 @@
 """Faults on the workstation that violate the preconditions of phase 0."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from machines import dirs, topology, workstation

@@ -1,27 +1,22 @@
 """Tests `preflight` on machines without RKE2, whose firewalls block one path at a time."""
 
-from __future__ import annotations
-
 import re
+import subprocess
 import sys
 import time
+from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
 from machines import dirs, lab, network, topology, units
 from machines.commands import format_tail, run_command
 from machines.console import print_line
 from machines.container import Container
 from machines.suite import UnexpectedResultError, find_json_object
-
-if TYPE_CHECKING:
-    import subprocess
-    from collections.abc import Iterator
-
-    from machines.steps import Step
-    from machines.topology import Machine
+lazy from machines.steps import Step
+lazy from machines.topology import Machine
 
 _PATH_CODES: Final = ("preflight.port-blocked", "preflight.mtu", "preflight.path-unknown")
 _SETTLE_SECONDS: Final = 60

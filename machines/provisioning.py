@@ -1,15 +1,10 @@
 """Writes what each machine needs before it boots: its name, keys, interfaces and firewall."""
 
-from __future__ import annotations
-
 import shutil
-from typing import TYPE_CHECKING
 
 from machines import dirs, gateway, render, ssh_keys, topology
-
-if TYPE_CHECKING:
-    from machines.container import Container
-    from machines.ssh_keys import SshKey
+lazy from machines.container import Container
+lazy from machines.ssh_keys import SshKey
 
 
 def write_ssh_keys() -> dict[str, SshKey]:

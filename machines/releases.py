@@ -4,16 +4,12 @@ The runbook's own version of Kubernetes is compiled, because conda-forge does no
 takes minutes, so the lab runs a prebuilt version by default.
 """
 
-from __future__ import annotations
-
 import os
-from typing import TYPE_CHECKING, Final
+from pathlib import Path
+from typing import Final
 
 from machines import conda, gobuild, tarballs, topology
 from machines.errors import LabError
-
-if TYPE_CHECKING:
-    from pathlib import Path
 
 VERSION_VARIABLE: Final = "RKE2_LAB_VERSION"
 SELECTABLE_VERSIONS: Final = (topology.PREBUILT_VERSION, topology.RKE2_VERSION)

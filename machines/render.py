@@ -1,19 +1,14 @@
 """The configuration files of the machines, as the playbooks of the runbook would write them."""
 
-from __future__ import annotations
-
 import base64
 import hashlib
 import json
-from typing import TYPE_CHECKING, Final
+from collections.abc import Sequence
+from typing import Final
 
 from machines import topology
-
-if TYPE_CHECKING:
-    from collections.abc import Sequence
-
-    from machines.pki import CertificatePair
-    from machines.topology import Machine
+lazy from machines.pki import CertificatePair
+lazy from machines.topology import Machine
 
 CHECK_SCRIPT_PATH: Final = "/etc/keepalived/check_rke2_api.sh"
 _TLS_DIR: Final = "/var/lib/rancher/rke2/server/tls"

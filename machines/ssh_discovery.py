@@ -1,12 +1,14 @@
 """Tests `health --ssh` and `init` as a new operator runs them, against real OpenSSH servers."""
 
-from __future__ import annotations
-
 import json
 import re
+import subprocess
+from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Any, Final
+from ipaddress import IPv4Address
+from pathlib import Path
+from typing import Any, Final
 
 from machines import cluster, dirs, health, health_faults, lab, suite, tarballs, topology
 from machines.commands import format_tail
@@ -15,16 +17,9 @@ from machines.container import Container
 from machines.health_comparison import list_differences
 from machines.operator_login import SERVER_ALIAS, create_operator_login
 from machines.suite import UnexpectedResultError
-
-if TYPE_CHECKING:
-    import subprocess
-    from collections.abc import Iterator
-    from ipaddress import IPv4Address
-    from pathlib import Path
-
-    from machines.operator_login import OperatorLogin
-    from machines.steps import Step
-    from machines.topology import Machine
+lazy from machines.operator_login import OperatorLogin
+lazy from machines.steps import Step
+lazy from machines.topology import Machine
 
 _SSH_OPTION: Final = f"--ssh={SERVER_ALIAS}"
 _INIT_INVENTORY_OPTION: Final = "--inventory=cluster.yaml"

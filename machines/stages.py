@@ -1,16 +1,12 @@
 """The stages of the acceptance run, and the choice of those that `make machines` runs."""
 
-from __future__ import annotations
-
+from collections.abc import Sequence
 from enum import StrEnum
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from machines import faults, releases, tarballs, topology
 from machines.console import print_line
 from machines.errors import LabError
-
-if TYPE_CHECKING:
-    from collections.abc import Sequence
 
 
 class Stage(StrEnum):

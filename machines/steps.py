@@ -1,13 +1,7 @@
 """The steps of a stage, which the acceptance run counts and prints."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Mapping
-    from contextlib import AbstractContextManager
-
+from collections.abc import Callable, Mapping
+from contextlib import AbstractContextManager
 
 type Step = Callable[[str], AbstractContextManager[None]]
 """Counts and prints the result of the enclosed step, which has the given name."""

@@ -1,21 +1,17 @@
 """Runs the suite in the workstation's namespace and reads its verdicts from the apply log."""
 
-from __future__ import annotations
-
 import json
 import os
 import subprocess
 import sys
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Any, Final
+from pathlib import Path
+from typing import Any, Final
 
 from machines import commands, dirs, lab, network, topology
 from machines.commands import format_tail
 from machines.tarballs import scale_timeout
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable, Mapping, Sequence
-    from pathlib import Path
 
 _PYTEST_TIMEOUT_SECONDS: Final = 600.0
 

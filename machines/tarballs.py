@@ -1,7 +1,5 @@
 """The unpacked tarballs of RKE2 that `$RKE2_LAB_RELEASE` names, which replace the stand-in."""
 
-from __future__ import annotations
-
 import functools
 import hashlib
 import os

@@ -1,7 +1,5 @@
 """Runs one Molecule-style file with plain testinfra and the suite, and compares the results."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

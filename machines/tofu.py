@@ -3,20 +3,16 @@
 The provider in `machines/go/terraform-provider-proxmox` is a fake whose hypervisor is a directory.
 """
 
-from __future__ import annotations
-
 import shutil
+import subprocess
+from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from pathlib import Path
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from machines import dirs, layer
 from machines.commands import format_tail, run_command
 from machines.errors import LabError
-
-if TYPE_CHECKING:
-    import subprocess
-    from collections.abc import Iterable, Sequence
 
 CONFIGURATION_DIR: Final = Path(__file__).parent / "infrastructure" / "tofu"
 VM_MODULE_FILE: Final = "proxmox/modules/vm/main.tf"

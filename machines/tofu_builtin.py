@@ -4,8 +4,6 @@ The resource address and the path of the NICs differ from those of a Proxmox pro
 inventory can configure. A single attribute, `input`, holds everything.
 """
 
-from __future__ import annotations
-
 from functools import partial
 from typing import Final
 

@@ -1,17 +1,11 @@
 """A test plan for F0.plan: how it differs from the reviewed plan, and the expected result."""
 
-from __future__ import annotations
-
+from collections.abc import Callable
 from dataclasses import dataclass
-from typing import TYPE_CHECKING
+from pathlib import Path
 
 from machines.tofu import ADD_CEPH_NIC
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-    from pathlib import Path
-
-    from machines.tofu import FileChange
+lazy from machines.tofu import FileChange
 
 
 @dataclass(frozen=True, slots=True)

@@ -1,7 +1,5 @@
 """The test plans for F0.plan and their expected results."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from machines import tofu, tofu_builtin

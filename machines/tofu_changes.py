@@ -1,9 +1,8 @@
 """Changes to the reviewed plan, and damage to its file, that F0.plan must detect."""
 
-from __future__ import annotations
-
 import zipfile
-from typing import TYPE_CHECKING, Final
+from pathlib import Path
+from typing import Final
 
 from machines import topology
 from machines.tofu import (
@@ -14,9 +13,6 @@ from machines.tofu import (
     VM_MODULE_FILE,
     FileChange,
 )
-
-if TYPE_CHECKING:
-    from pathlib import Path
 
 GATEWAY_VM_FILE: Final = f"{HYPERVISOR_DIR}/8031.json"
 OTHER_VM_FILE: Final = f"{HYPERVISOR_DIR}/8001.json"

@@ -1,23 +1,18 @@
 """Creates every plan in `tofu_cases` with OpenTofu and checks the suite's verdict on it."""
 
-from __future__ import annotations
-
 import json
 import os
 import shutil
 import sys
 from concurrent.futures import ThreadPoolExecutor
-from typing import TYPE_CHECKING, Final
+from pathlib import Path
+from typing import Final
 
 from machines import commands, dirs, tofu
 from machines.tofu import Workspace
 from machines.tofu_cases import CASES
-
-if TYPE_CHECKING:
-    from pathlib import Path
-
-    from machines.tofu import FileChange
-    from machines.tofu_case import PlanCase
+lazy from machines.tofu import FileChange
+lazy from machines.tofu_case import PlanCase
 
 _MAX_PARALLEL_PLANS: Final = 2
 

@@ -4,8 +4,6 @@ The names and the node LAN come from the apply runbook (section 0, items 6 and 7
 design facts of phase B). The WAN uses a documentation range.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from enum import StrEnum
 from ipaddress import IPv4Address, IPv4Interface, IPv4Network

@@ -4,8 +4,6 @@ Each machine has its own namespaces for processes and cgroups, so a `kill` in a 
 that machine.
 """
 
-from __future__ import annotations
-
 import hashlib
 from pathlib import Path
 from typing import Final

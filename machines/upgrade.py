@@ -3,26 +3,21 @@
 The stand-in pulls no image, upgrades no chart and does not replace `kubectl`.
 """
 
-from __future__ import annotations
-
 import dataclasses
 import json
 import shutil
-from typing import TYPE_CHECKING, Final
+from collections.abc import Iterable
+from pathlib import Path
+from typing import Final
 
 from machines import cluster, dirs, gobuild, health, lab, layer, topology, upgrade_playbook, workers
 from machines.commands import format_tail
 from machines.container import Container
 from machines.steps import run_until_failure
 from machines.suite import UnexpectedResultError
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable
-    from pathlib import Path
-
-    from machines.steps import Step
-    from machines.topology import Machine
-    from machines.upgrade_playbook import Workstation
+lazy from machines.steps import Step
+lazy from machines.topology import Machine
+lazy from machines.upgrade_playbook import Workstation
 
 _FIRST, _SECOND, _THIRD = topology.CONTROL_PLANES
 _OLD_RELEASE: Final = layer.RELEASES_DIR / topology.RKE2_VERSION

@@ -1,14 +1,13 @@
 """Runs the manual's upgrade playbook with real Ansible, and the suite's commands beside it."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys
+from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
 import yaml
 
@@ -16,9 +15,6 @@ from machines import dirs, health, layer, network, topology
 from machines.commands import format_tail
 from machines.errors import LabError
 from machines.suite import UnexpectedResultError, find_json_object
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator, Sequence
 
 PLAYBOOK: Final = dirs.PROJECT_ROOT / "docs" / "examples" / "upgrade.yml"
 ACCEPTED_FAILURES: Final = (

@@ -1,7 +1,5 @@
 """Faults of a lab whose workers have joined."""
 
-from __future__ import annotations
-
 import json
 from typing import Final
 

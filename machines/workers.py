@@ -1,20 +1,16 @@
 """The operator's steps after the restore: phase E's objects, the bastion's tools, the workers."""
 
-from __future__ import annotations
-
 import json
 import time
+from collections.abc import Callable
 from pathlib import Path
 from string import Template
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
 from machines import cluster, layer, render, tarballs, topology
 from machines.console import progress_step
 from machines.container import Container
 from machines.errors import LabError
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
 
 ADMIN_KUBECONFIG_PATH: Final = f"/home/{topology.SSH_USER}/secrets/rke2-admin-kubeconfig"
 AGENT_UNIT: Final = "rke2-agent.service"

@@ -3,23 +3,18 @@
 Git is real, but Ansible is a fake.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import shlex
 import shutil
 import sys
+from collections.abc import Mapping
 from pathlib import Path
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from machines import dirs, topology
 from machines.commands import run_command
-
-if TYPE_CHECKING:
-    from collections.abc import Mapping
-
-    from machines.topology import Machine
+lazy from machines.topology import Machine
 
 ANSIBLE_VERSION: Final = "2.21.3"
 WORKSTATION_DIR: Final = "controller"

@@ -4,8 +4,6 @@ The records are made up, because replaying a restore for each scenario would tak
 tests rehearse all phases in sequence.
 """
 
-from __future__ import annotations
-
 import hashlib
 from datetime import UTC, datetime
 from typing import Final

@@ -1,18 +1,13 @@
 """Sentences that several gates record as `observed` once their checks have passed."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, Any
+from collections.abc import Mapping
+from typing import Any
 
 from rke2_acceptance.common.messages.text import format_count
+lazy from rke2_acceptance.api import Cluster
+lazy from rke2_acceptance.components.cilium.status import CiliumStatusReport
 
 from .helpers import join_words
-
-if TYPE_CHECKING:
-    from collections.abc import Mapping
-
-    from rke2_acceptance.api import Cluster
-    from rke2_acceptance.components.cilium.status import CiliumStatusReport
 
 
 def describe_voters(cluster: Cluster) -> str:

@@ -1,8 +1,8 @@
 """Compares and formats the taints of nodes."""
 
-from __future__ import annotations
+from collections.abc import Iterable
 
-from typing import TYPE_CHECKING
+lazy from kubernetes.client import V1Taint
 
 from rke2_acceptance.cluster.inventory.pools import is_pool_taint
 from rke2_acceptance.components.nodes.readiness import NOT_READY_TAINTS
@@ -10,13 +10,7 @@ from rke2_acceptance.components.nodes.settings import require_setting
 from rke2_acceptance.components.workers.agents import (
     format_taint,
 )
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable
-
-    from kubernetes.client import V1Taint
-
-    from rke2_acceptance.api import Cluster, Node
+lazy from rke2_acceptance.api import Cluster, Node
 
 
 def get_control_plane_taint(cluster: Cluster) -> str:

@@ -3,8 +3,6 @@
 It requires Chromium. Review the images before you commit them.
 """
 
-from __future__ import annotations
-
 import subprocess
 import sys
 import tempfile

@@ -9,8 +9,6 @@ exit 0, unless it ends with a remark such as `# exits 1`. The fields of `Setting
 the comment can have. `<SHA-256>` stands for the digest that the previous command has printed.
 """
 
-from __future__ import annotations
-
 import argparse
 import os
 import re

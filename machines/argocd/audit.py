@@ -4,17 +4,13 @@ The logs begin with the cluster and hold the result of every write, so each resu
 with the version before it. They hold Secrets too, and therefore stay in the machines.
 """
 
-from __future__ import annotations
-
 import json
+from collections.abc import Iterable, Iterator, Mapping
 from datetime import UTC, datetime, timedelta
-from typing import TYPE_CHECKING, Any, Final, NamedTuple
+from typing import Any, Final, NamedTuple
 
 from machines import cluster, topology, workers
 from machines.container import Container
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator, Mapping
 
 _POLICY_PATH: Final = "/etc/rancher/rke2/audit-policy.json"
 _LOG_PATH: Final = "/var/log/kube-audit.log"

@@ -1,19 +1,15 @@
 """The operator's side of GitOps: the credential, the project, the Applications and the commits."""
 
-from __future__ import annotations
-
 import json
 import secrets
-from typing import TYPE_CHECKING, Any, Final
+from collections.abc import Mapping, Sequence
+from typing import Any, Final
 
 import yaml
 
 from machines import cluster, workers
 from machines.argocd import repository
 from machines.argocd.installation import NAMESPACE, kubectl
-
-if TYPE_CHECKING:
-    from collections.abc import Mapping, Sequence
 
 type Object = dict[str, Any]
 

@@ -4,11 +4,9 @@ Nothing in an Application's status shows any of them. They are all in place at o
 drill meets every one.
 """
 
-from __future__ import annotations
-
 import base64
 from pathlib import Path
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from machines import cluster, topology, workers
 from machines.argocd import audit, gitops, installation
@@ -16,9 +14,7 @@ from machines.argocd.gitops import ROOT, ROOT_PATH, TARGET_NAMESPACE, add_metada
 from machines.argocd.programs import start_service
 from machines.container import Container
 from machines.pki import CertificateAuthority
-
-if TYPE_CHECKING:
-    from machines.argocd.gitops import Object
+lazy from machines.argocd.gitops import Object
 
 OTHER_NAMESPACE: Final = "shop"
 _SERVER: Final = Container(topology.CONTROL_PLANES[0])

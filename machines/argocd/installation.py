@@ -4,8 +4,6 @@ The manifest's pods run no process. The controller, repo-server, server and Redi
 on the worker that has those pods, and its kubelet forwards the server's port.
 """
 
-from __future__ import annotations
-
 import base64
 import json
 from typing import Any, Final

@@ -1,18 +1,13 @@
 """Installs Argo CD from conda-forge, and Redis and a web server for Git from Debian."""
 
-from __future__ import annotations
-
 import os
-from typing import TYPE_CHECKING, Final
+from collections.abc import Mapping, Sequence
+from typing import Final
 
 from machines import conda, image, topology
 from machines.commands import run_command
 from machines.pods.programs import build_package_layer
-
-if TYPE_CHECKING:
-    from collections.abc import Mapping, Sequence
-
-    from machines.container import Container
+lazy from machines.container import Container
 
 ARGOCD_PATH: Final = "/usr/local/bin/argocd"
 """The CLI. The same program runs as any component if `ARGOCD_BINARY_NAME` names it."""

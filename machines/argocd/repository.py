@@ -1,16 +1,12 @@
 """The private Git repository: the bastion's checkout, served over HTTPS with a token."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, Final
+from collections.abc import Mapping
+from typing import Final
 
 from machines import ceph_routing, topology
 from machines.argocd.programs import start_service
 from machines.container import Container
 from machines.pki import CertificateAuthority
-
-if TYPE_CHECKING:
-    from collections.abc import Mapping
 
 HOST: Final = topology.BASTION.name
 URL: Final = f"https://{HOST}/git/infrastructure.git"

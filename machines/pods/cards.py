@@ -1,7 +1,5 @@
 """Reads the first card in the suite's console output, and compares it with what it must say."""
 
-from __future__ import annotations
-
 import re
 from dataclasses import dataclass
 from typing import Final

@@ -3,12 +3,12 @@
 The stage reads the console as an operator does, and runs each `diagnose` command as it is printed.
 """
 
-from __future__ import annotations
-
 import re
 import shlex
 import time
-from typing import TYPE_CHECKING, Final
+from collections.abc import Callable, Collection
+from pathlib import Path
+from typing import Final
 
 from machines import dirs, health, lab, topology, workers
 from machines.commands import format_tail
@@ -18,12 +18,7 @@ from machines.pods.cards import ExpectedCard, parse_first_card
 from machines.pods.expected_cards import EXPECTED_CARDS, WORKLOAD_CARDS
 from machines.suite import UnexpectedResultError
 from machines.upgrade_playbook import Workstation
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Collection
-    from pathlib import Path
-
-    from machines.steps import Step
+lazy from machines.steps import Step
 
 _TIMEOUT_SECONDS: Final = 400.0
 _DIAGNOSE_TIMEOUT_SECONDS: Final = 60.0

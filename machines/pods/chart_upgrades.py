@@ -1,12 +1,11 @@
 """The `pod-charts` stage: real Helm fails to upgrade a chart, although its Job completes."""
 
-from __future__ import annotations
-
 import json
 import re
 import shutil
 from http import HTTPStatus
-from typing import TYPE_CHECKING, Final
+from pathlib import Path
+from typing import Final
 
 from machines import cluster, dirs, health, topology, workers
 from machines.commands import format_tail
@@ -19,11 +18,7 @@ from machines.pods.workload_faults import CHART
 from machines.steps import run_until_failure
 from machines.suite import UnexpectedResultError, require_texts
 from machines.upgrade_playbook import Workstation
-
-if TYPE_CHECKING:
-    from pathlib import Path
-
-    from machines.steps import Step
+lazy from machines.steps import Step
 
 _AGENT: Final = topology.WORKERS[-1]
 _IN_SYSTEM_NAMESPACE: Final = "--namespace=kube-system"

@@ -1,7 +1,5 @@
 """Completes the cluster with real pods once its servers run, and checks it."""
 
-from __future__ import annotations
-
 import json
 from typing import Any, Final
 

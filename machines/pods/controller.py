@@ -3,13 +3,12 @@
 A node takes about a minute, so there is only one upgrade, and each node meets another problem.
 """
 
-from __future__ import annotations
-
 import json
 import re
 import signal
 from datetime import UTC, datetime, timedelta
-from typing import TYPE_CHECKING, Final
+from pathlib import Path
+from typing import Final
 
 from machines import cluster, health, topology
 from machines.pods import stage
@@ -31,11 +30,7 @@ from machines.pods.controller_roll import (
 from machines.steps import run_until_failure
 from machines.suite import UnexpectedResultError, require_texts
 from machines.upgrade_playbook import Workstation
-
-if TYPE_CHECKING:
-    from pathlib import Path
-
-    from machines.steps import Step
+lazy from machines.steps import Step
 
 _FIRST, _SECOND, _THIRD = topology.CONTROL_PLANES
 _FIRST_AGENT, *_LAST_AGENTS = topology.WORKERS

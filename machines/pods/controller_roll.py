@@ -1,14 +1,13 @@
 """What the `controller` stage does as the operator, and how it observes the nodes itself."""
 
-from __future__ import annotations
-
 import json
 import re
 import shlex
 import time
-from contextlib import contextmanager
+from collections.abc import Callable, Iterable, Iterator
+from contextlib import AbstractContextManager, contextmanager
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
 from machines import cluster, dirs, gobuild, health, topology, workers
 from machines.commands import format_tail
@@ -17,13 +16,8 @@ from machines.errors import LabError
 from machines.pods.cluster import list_objects
 from machines.pods.layer import BUSYBOX_IMAGE
 from machines.suite import UnexpectedResultError, require_texts
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable, Iterator
-    from contextlib import AbstractContextManager
-
-    from machines.topology import Machine
-    from machines.upgrade_playbook import Process, Workstation
+lazy from machines.topology import Machine
+lazy from machines.upgrade_playbook import Process, Workstation
 
 TARGET: Final = topology.POD_LAB_UPGRADE_VERSION
 RELEASE_LABEL: Final = "rke2-acceptance/upgrade"

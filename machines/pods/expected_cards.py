@@ -1,7 +1,5 @@
 """What the first card must say under each fault of the lab with real pods."""
 
-from __future__ import annotations
-
 import re
 from dataclasses import replace
 from typing import Final

@@ -3,8 +3,6 @@
 None of them changes the first server, on which the lab runs kubectl.
 """
 
-from __future__ import annotations
-
 import re
 import shutil
 from contextlib import suppress

@@ -3,14 +3,12 @@
 Only the bastion boots beside it, as the jump host and the image registry.
 """
 
-from __future__ import annotations
-
 import secrets
 import shlex
 import shutil
 import tempfile
 from pathlib import Path
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from machines import cluster, dirs, lab, layer, planted_secrets, render, tarballs, topology, units
 from machines.build import build_layers
@@ -23,10 +21,8 @@ from machines.pods.layer import pack_chart
 from machines.preflight import IMAGE_ARCHIVE, list_literal_urls
 from machines.steps import run_until_failure
 from machines.suite import UnexpectedResultError, require_texts
-
-if TYPE_CHECKING:
-    from machines.operator_login import OperatorLogin
-    from machines.steps import Step
+lazy from machines.operator_login import OperatorLogin
+lazy from machines.steps import Step
 
 _SERVER: Final = Container(topology.CONTROL_PLANES[0])
 _LIBRARY: Final = f"/{layer.LIBRARY_DIR}"

@@ -3,11 +3,10 @@
 The bastion is only a jump host here, so that API requests have to start on a server.
 """
 
-from __future__ import annotations
-
 import re
 import secrets
 import threading
+from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -22,8 +21,6 @@ from machines.suite import UnexpectedResultError, find_json_object, require_text
 from machines.upgrade_playbook import Workstation
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator
-
     from machines.steps import Step
 
 _WITHOUT_PASSWORD: Final = (topology.CONTROL_PLANES[-1], topology.WORKERS[-1])

@@ -1,24 +1,19 @@
 """Runs `rke2-acceptance health` on real kubelets, first while healthy and then with broken pods."""
 
-from __future__ import annotations
-
 import base64
 import json
 import time
+from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
 from machines import cluster, health, workers
 from machines.pods import layer
 from machines.pods.cluster import list_objects
 from machines.suite import UnexpectedResultError
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
-
-    from machines.steps import Step
+lazy from machines.steps import Step
 
 _NAMESPACE: Final = "broken"
 _CHART_DIR: Final = Path(__file__).parent / "broken-chart"

@@ -1,20 +1,16 @@
 """Writes container images from local programs, in the layout that the lab's registry serves."""
 
-from __future__ import annotations
-
 import hashlib
 import io
 import json
 import tarfile
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path, PurePosixPath
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
 from machines import layer
 from machines.guest.real.registry import MANIFEST_TYPE
-
-if TYPE_CHECKING:
-    from collections.abc import Mapping, Sequence
 
 _PATH: Final = "PATH=/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 

@@ -1,17 +1,17 @@
 """The `pod-kubeconfig` stage: health with only a kubeconfig, under a real API server's RBAC."""
 
-from __future__ import annotations
-
 import base64
 import json
 import os
 import re
+import subprocess
 import sys
 import time
+from collections.abc import Iterator
 from contextlib import contextmanager
 from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from machines import cluster, conda, dirs, health, lab, topology
 from machines.commands import format_tail, run_command
@@ -21,12 +21,7 @@ from machines.pods.cards import parse_first_card
 from machines.pods.expected_cards import WORKLOAD_CARDS
 from machines.pods.workload_faults import WORKLOAD_FAULTS
 from machines.suite import UnexpectedResultError
-
-if TYPE_CHECKING:
-    import subprocess
-    from collections.abc import Iterator
-
-    from machines.steps import Step
+lazy from machines.steps import Step
 
 _ROLE: Final = dirs.PROJECT_ROOT / "docs/examples/reader-role.yaml"
 _READER: Final = "rke2-acceptance-reader"

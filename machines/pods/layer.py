@@ -1,7 +1,5 @@
 """The top layer of the lab with real pods: two releases, the bundled charts and every image."""
 
-from __future__ import annotations
-
 import hashlib
 import re
 import shutil

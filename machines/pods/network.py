@@ -1,13 +1,13 @@
 """Runs `rke2-acceptance network` on real pods: healthy, under real faults, and killed."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 import time
-from contextlib import contextmanager
+from collections.abc import Callable, Iterator
+from contextlib import AbstractContextManager, contextmanager
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Any, Final
+from pathlib import Path
+from typing import Any, Final
 
 from machines import cluster, health, topology
 from machines.console import print_line
@@ -16,13 +16,7 @@ from machines.pods import stage
 from machines.pods.cluster import list_objects
 from machines.suite import UnexpectedResultError, find_json_object
 from machines.upgrade_playbook import Workstation
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator
-    from contextlib import AbstractContextManager
-    from pathlib import Path
-
-    from machines.steps import Step
+lazy from machines.steps import Step
 
 _NODE: Final = topology.WORKERS[1]
 _PEER: Final = topology.WORKERS[2]

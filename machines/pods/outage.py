@@ -1,9 +1,9 @@
 """The `pod-outage` stage: C.6 fails if an agent depends on the stopped server alone."""
 
-from __future__ import annotations
-
+from collections.abc import Iterator
 from contextlib import contextmanager
-from typing import TYPE_CHECKING, Any, Final
+from pathlib import Path
+from typing import Any, Final
 
 import yaml
 
@@ -13,13 +13,8 @@ from machines.pods import causes
 from machines.pods.cards import ExpectedCard
 from machines.suite import UnexpectedResultError, read_apply_log
 from machines.upgrade_playbook import Workstation
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
-    from pathlib import Path
-
-    from machines.steps import Step
-    from machines.topology import Machine
+lazy from machines.steps import Step
+lazy from machines.topology import Machine
 
 _VIP_HOLDER: Final = topology.CONTROL_PLANES[0]
 _LEADER: Final = topology.CONTROL_PLANES[1]

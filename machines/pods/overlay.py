@@ -1,17 +1,12 @@
 """Shows, without the suite, that traffic between pods really crosses the VXLAN overlay."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
+from typing import Any
 
 from machines import cluster, topology
 from machines.errors import LabError
 from machines.pods import stage
 from machines.pods.cluster import WORKLOAD_NAMESPACE, list_objects
 from machines.suite import UnexpectedResultError
-
-if TYPE_CHECKING:
-    from typing import Any
 
 
 def verify_overlay() -> None:

@@ -1,18 +1,14 @@
 """The layer with Debian's container runtime, which real pods need."""
 
-from __future__ import annotations
-
 import hashlib
 import shlex
 import shutil
-from typing import TYPE_CHECKING, Final
+from pathlib import Path
+from typing import Final
 
 from machines import dirs
 from machines.commands import run_command
 from machines.console import progress_step
-
-if TYPE_CHECKING:
-    from pathlib import Path
 
 STATIC_BUSYBOX: Final = "usr/local/lib/machines-lab/busybox-static/bin/busybox"
 

@@ -4,22 +4,17 @@ The lab's registry mirrors the images that a release asks for, so no setting pin
 new `rke2` brings its own Kubernetes as it does in production. None of the images is Rancher's.
 """
 
-from __future__ import annotations
-
 import base64
 import shutil
+from collections.abc import Mapping
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
 import yaml
 
 from machines import gobuild, layer, tarballs, topology
 from machines.pods.images import ImageLayer
-
-if TYPE_CHECKING:
-    from collections.abc import Mapping
-
-    from machines.pods.images import ImageStore
+lazy from machines.pods.images import ImageStore
 
 _PREPARE_UNIT: Final = f"""[Unit]
 Description=Prepare a container for a kubelet

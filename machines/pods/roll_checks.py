@@ -3,9 +3,8 @@
 Only the first server is upgraded.
 """
 
-from __future__ import annotations
-
 import json
+from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
 from machines import topology, upgrade_playbook
@@ -15,8 +14,6 @@ from machines.steps import run_until_failure
 from machines.suite import UnexpectedResultError, require_texts
 
 if TYPE_CHECKING:
-    from pathlib import Path
-
     from machines.steps import Step
     from machines.upgrade_playbook import Workstation
 

@@ -1,19 +1,14 @@
 """What the stages on real pods share: a prepared lab, and a way to drop packets on a node."""
 
-from __future__ import annotations
-
+from collections.abc import Iterator
 from contextlib import contextmanager
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from machines import health, lab, topology
 from machines.container import Container
 from machines.guest.real import overlay
 from machines.pods.cluster import list_objects
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
-
-    from machines.topology import Machine
+lazy from machines.topology import Machine
 
 DROP_OVERLAY_RULE: Final = f"udp dport {overlay.PORT} drop"
 _FAULT_TABLE: Final = "machines_lab_fault"

@@ -1,9 +1,9 @@
 """The stages of the acceptance run that need real pods, in the order in which they run."""
 
-from __future__ import annotations
-
+from collections.abc import Callable
 from functools import partial
-from typing import TYPE_CHECKING, Final
+from pathlib import Path
+from typing import Final
 
 from machines import dirs
 from machines.health import require_health_passes
@@ -33,12 +33,7 @@ from machines.pods.restore import (
     takeover,
 )
 from machines.stages import Stage
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-    from pathlib import Path
-
-    from machines.steps import Step
+lazy from machines.steps import Step
 
 
 def _verify_basics(directory: Path, step: Step) -> None:

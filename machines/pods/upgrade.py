@@ -4,10 +4,10 @@ A suite that misreads the units cannot see the configuration. It then warns abou
 correct, and misses one that is fatal. The stage rules out both.
 """
 
-from __future__ import annotations
-
 import json
-from typing import TYPE_CHECKING, Final
+from collections.abc import Iterable, Mapping
+from pathlib import Path
+from typing import Any, Final
 
 from machines import cluster, health, lab, suite, topology, upgrade_playbook
 from machines.container import Container
@@ -15,14 +15,8 @@ from machines.pods import stage
 from machines.pods.cluster import list_objects
 from machines.steps import run_until_failure
 from machines.suite import UnexpectedResultError, require_texts
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable, Mapping
-    from pathlib import Path
-    from typing import Any
-
-    from machines.steps import Step
-    from machines.upgrade_playbook import Workstation
+lazy from machines.steps import Step
+lazy from machines.upgrade_playbook import Workstation
 
 _TARGET: Final = topology.POD_LAB_UPGRADE_VERSION
 _CHECK_COMMAND: Final = ("upgrade", "check", f"--to={_TARGET}", "--drain")

@@ -3,8 +3,6 @@
 Each is made only through the API, and shows its cause in an object, an event or a pod's log.
 """
 
-from __future__ import annotations
-
 import json
 from functools import partial
 from typing import Any, Final

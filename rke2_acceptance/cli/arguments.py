@@ -3,8 +3,6 @@
 PYTEST_DONT_REWRITE: the command imports this module before pytest starts.
 """
 
-from __future__ import annotations
-
 import re
 from itertools import pairwise
 from typing import Any, Final
@@ -12,6 +10,7 @@ from typing import Any, Final
 from rke2_acceptance.common.messages.text import find_similar
 from rke2_acceptance.session.arguments.options import ALL_OPTIONS
 from rke2_acceptance.session.arguments.user_options import find_user_options
+lazy from rke2_acceptance.session.commands.launcher import load_pytest_options
 
 _TYPO_SIMILARITY: Final = 0.8
 
@@ -38,7 +37,6 @@ def may_take_value(argument: str) -> bool:
     name = _remove_prefix(argument)
     if name in ALL_OPTIONS or takes_value(name):
         return takes_value(name)
-    from rke2_acceptance.session.commands.launcher import load_pytest_options
 
     is_flag = load_pytest_options()
     if name in is_flag:

@@ -5,8 +5,6 @@ It ignores `inventories/default.yaml`, so that a file can be verified while that
 PYTEST_DONT_REWRITE: the command imports this module before pytest starts.
 """
 
-from __future__ import annotations
-
 import json
 import os
 from pathlib import Path
@@ -26,6 +24,10 @@ from rke2_acceptance.common.workstation.installation import (
 )
 from rke2_acceptance.common.workstation.secret_files import check_secret_file_option
 from rke2_acceptance.session.arguments.options import SUDO_OPTIONS
+lazy from rke2_acceptance.cli.backup_file import verify_file
+lazy from rke2_acceptance.records.monitoring.backup import BackupResult
+lazy from rke2_acceptance.records.monitoring.result import build_schema
+lazy from rke2_acceptance.session.commands import launcher
 
 _USAGE: Final = "backup verify [FILE] --token-file=PATH [OPTIONS]"
 _DESCRIPTION: Final = (
@@ -57,9 +59,6 @@ def describe(step: str | None) -> Help:
 def main(arguments: list[str]) -> int:
     """Verify a backup and return the exit status."""
     if "--print-schema" in arguments:
-        from rke2_acceptance.records.monitoring.backup import BackupResult
-        from rke2_acceptance.records.monitoring.result import build_schema
-
         print(json.dumps(build_schema(BackupResult), indent=2))
         return 0
     words, options = split_positional(arguments)
@@ -76,14 +75,11 @@ def main(arguments: list[str]) -> int:
     names = [option.partition("=")[0] for option in options if option.startswith("-")]
     has_cluster = os.environ.get("RKE2_INVENTORY") or not set(names).isdisjoint(_CLUSTER_OPTIONS)
     if has_cluster or not files:
-        from rke2_acceptance.session.commands import launcher
-
         options += [f"--rke2-backup-file={file}" for file in files]
         return launcher.main(["-m", "backup_verify", *options])
     _refuse_other_options(names)
     if not token_files:
         raise UsageError("name your saved copy of the server token with --token-file=PATH")
-    from rke2_acceptance.cli.backup_file import verify_file
 
     return verify_file(
         files[0],

@@ -1,13 +1,12 @@
 """`backup verify` without a cluster. It has no log, so it runs without pytest."""
 
-from __future__ import annotations
-
 import json
 import os
 import sys
+from collections.abc import Iterator
 from datetime import UTC, datetime
 from pathlib import Path
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 import msgspec
 
@@ -23,11 +22,10 @@ from rke2_acceptance.records.report.backup import describe_snapshot
 from rke2_acceptance.records.report.layout import wrap_text
 from rke2_acceptance.session.arguments.options import Terminal
 from rke2_acceptance.session.output.live import LiveLine
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
-
-    from rke2_acceptance.records.applylog.backup import SnapshotSummary
+lazy from rke2_acceptance.records.applylog.backup import SnapshotSummary
+lazy from rke2_acceptance.records.applylog.state.log_state import LogState
+lazy from rke2_acceptance.records.monitoring.backup import add_snapshot
+lazy from rke2_acceptance.records.monitoring.result import build_result
 
 _PASSED: Final = "The snapshot is intact and opens with this token."
 _NOT_COMPARED: Final = "To check that it is of your cluster, add --inventory=PATH or --ssh=HOST."
@@ -85,10 +83,6 @@ def _format_json(
     summary: SnapshotSummary, findings: list[Finding], status: int, started: datetime
 ) -> str:
     """Return the same document as a run with a cluster prints."""
-    from rke2_acceptance.records.applylog.state.log_state import LogState
-    from rke2_acceptance.records.monitoring.backup import add_snapshot
-    from rke2_acceptance.records.monitoring.result import build_result
-
     problems = [finding for finding in findings if finding.level is not Level.WARN]
     facts = {SNAPSHOT_FACT: summary, RESULTS: list(map(serialize_finding, findings))}
     record = GateRecord(

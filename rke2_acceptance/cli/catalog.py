@@ -3,17 +3,16 @@
 PYTEST_DONT_REWRITE: the command imports this module before pytest starts.
 """
 
-from __future__ import annotations
-
 import argparse
 import ast
 import inspect
 import os
 import sys
+from collections.abc import Container, Iterable, Iterator, Mapping
 from datetime import UTC, datetime, timedelta
 from functools import cache
 from pathlib import Path
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from rke2_acceptance.cli.declarations import load_for_listing
 from rke2_acceptance.cli.help import Help, wrap
@@ -47,14 +46,13 @@ from rke2_acceptance.procedures.model.procedure import explain_missing_parts
 from rke2_acceptance.procedures.model.run_kinds import RUN_KINDS
 from rke2_acceptance.procedures.rolls.events import RollKind
 from rke2_acceptance.session.rolls.procedure import RECORD_TITLE, ROLL, STATE_TITLE, load_procedure
-
-if TYPE_CHECKING:
-    from collections.abc import Container, Iterable, Iterator, Mapping
-
-    from rke2_acceptance.cluster.inventory.cluster import Cluster
-    from rke2_acceptance.procedures.model.gate import Step
-    from rke2_acceptance.procedures.model.procedure import TaskGraph
-    from rke2_acceptance.procedures.model.repeatable import DeclaredGate
+lazy from rke2_acceptance.cluster.inventory.cluster import Cluster
+lazy from rke2_acceptance.cluster.inventory.loader import InventoryError, load_inventory
+lazy from rke2_acceptance.operations.preflight.catalog import load_preflight_catalog
+lazy from rke2_acceptance.procedures.model.gate import Step
+lazy from rke2_acceptance.procedures.model.procedure import TaskGraph
+lazy from rke2_acceptance.procedures.model.repeatable import DeclaredGate
+lazy from rke2_acceptance.records.report.left_out import describe_left_out
 
 _STEP_NAMES: Final = [step.name for step in ROLL.steps]
 _OWN_GATES: Final = {
@@ -238,7 +236,6 @@ def _load_cluster(inventory: str | None) -> Cluster | None:
     path = inventory or os.environ.get("RKE2_INVENTORY")
     if not path:
         return None
-    from rke2_acceptance.cluster.inventory.loader import InventoryError, load_inventory
 
     try:
         return load_inventory(Path(os.path.expanduser(path)))  # noqa: PTH111
@@ -253,8 +250,6 @@ def _load_cluster(inventory: str | None) -> Cluster | None:
 def _format_left_out(graph: TaskGraph, phases: Container[Step]) -> Iterator[str]:
     """Yield the lines that say why gates of these phases do not apply to the cluster."""
     if graph.left_out:
-        from rke2_acceptance.records.report.left_out import describe_left_out
-
         ids = [gate.id for gate in list_gates() if gate.phase in phases]
         yield from (_wrap("left out: ", text) for text in describe_left_out(graph, ids))
 
@@ -310,8 +305,6 @@ def _format_check(check_id: str, cluster: Cluster | None) -> str:
 def _load_entries(check_id: str) -> Mapping[str, CatalogEntry | None]:
     """Return the entries of the catalogue for a health check or a kind of run, by code."""
     if check_id == "preflight":
-        from rke2_acceptance.operations.preflight.catalog import load_preflight_catalog
-
         return load_preflight_catalog()
     return {code: find_entry(code) for code in list_codes(check_id)}
 

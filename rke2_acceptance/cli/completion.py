@@ -5,23 +5,22 @@ The shell asks at each Tab, so an installed completion script never becomes outd
 PYTEST_DONT_REWRITE: the command imports this module before pytest starts.
 """
 
-from __future__ import annotations
-
 import os
 import re
 import shlex
+from collections.abc import Iterable
 from pathlib import Path
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from rke2_acceptance.cli.arguments import list_option_values, split_positional, takes_value
 from rke2_acceptance.cli.usage import GLOBAL_OPTIONS, SUBCOMMANDS, UsageError
 from rke2_acceptance.common.workstation.installation import COMMAND_NAME
 from rke2_acceptance.session.arguments.options import OPTION_CHOICES
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable
-
-    from rke2_acceptance.cli.help import Help
+lazy from rke2_acceptance.cli.help import Help
+lazy from rke2_acceptance.cluster.inventory.loader import InventoryError, load_inventory
+lazy from rke2_acceptance.common.workstation import examples
+lazy from rke2_acceptance.operations.discovery.nodes import read_aliases
+lazy from rke2_acceptance.session.arguments.invocation import DEFAULT_INVENTORY
 
 # Both scripts fall back to file names if the command offers nothing.
 _SCRIPTS: Final = {
@@ -121,8 +120,6 @@ def _list_arguments(previous: list[str], start: str) -> dict[str, str]:
 
 def _list_values(arguments: list[str], page: Help) -> Iterable[str]:
     """Return the known values of the option that is the last argument."""
-    from rke2_acceptance.common.workstation import examples
-
     option = arguments[-1]
     if option == "--ssh" or page.options.get(option, {}).get("metavar") == "HOST":
         return _list_ssh_aliases(arguments)
@@ -137,17 +134,12 @@ def _list_values(arguments: list[str], page: Help) -> Iterable[str]:
 
 def _list_ssh_aliases(arguments: list[str]) -> Iterable[str]:
     """Return the aliases in the SSH configuration that the command would use."""
-    from rke2_acceptance.operations.discovery.nodes import read_aliases
-
     files = list_option_values(arguments, "--ssh-config")
     return read_aliases(Path(files[-1]).expanduser() if files else None).host_names
 
 
 def _list_nodes(arguments: list[str]) -> list[str]:
     """Return the nodes of the inventory that the command would use, if that can be read."""
-    from rke2_acceptance.cluster.inventory.loader import InventoryError, load_inventory
-    from rke2_acceptance.session.arguments.invocation import DEFAULT_INVENTORY
-
     files = list_option_values(arguments, "--inventory")
     path = files[-1] if files else os.environ.get("RKE2_INVENTORY") or DEFAULT_INVENTORY
     try:

@@ -3,13 +3,10 @@
 PYTEST_DONT_REWRITE: the command imports this module before pytest starts.
 """
 
-from __future__ import annotations
-
 import argparse
 import os
 import sys
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 from rke2_acceptance.common.workstation.examples import UnknownExampleError, find_lab_inventory
 from rke2_acceptance.common.workstation.installation import find_project_root, get_reports_directory
@@ -17,15 +14,15 @@ from rke2_acceptance.common.workstation.paths import may_exist
 from rke2_acceptance.procedures.gates import use_declarations
 from rke2_acceptance.procedures.gates.sources import read_declarations
 from rke2_acceptance.procedures.model.declarations import DeclarationError, Declarations
-
-if TYPE_CHECKING:
-    from rke2_acceptance.cluster.inventory.cluster import Cluster
+lazy from rke2_acceptance.cluster.inventory.cluster import Cluster
+lazy from rke2_acceptance.cluster.inventory.loader import InventoryError, load_inventory
+lazy from rke2_acceptance.records.applylog.chain import LOG_FILE
+lazy from rke2_acceptance.records.report.overview import read_verified_log
+lazy from rke2_acceptance.session.arguments.invocation import DEFAULT_INVENTORY
 
 
 def load_for_run(options: list[str]) -> str | None:
     """Use the declarations of the cluster that the options name, or return why that fails."""
-    from rke2_acceptance.cluster.inventory.loader import InventoryError, load_inventory
-
     try:
         path = _find_inventory(options)
         use_declarations(read_declarations(load_inventory(path) if path else None))
@@ -36,8 +33,6 @@ def load_for_run(options: list[str]) -> str | None:
 
 def _find_inventory(options: list[str]) -> Path | None:
     """Return the inventory that a run with these options will use or simulate."""
-    from rke2_acceptance.session.arguments.invocation import DEFAULT_INVENTORY
-
     parser = argparse.ArgumentParser(add_help=False, allow_abbrev=False, exit_on_error=False)
     parser.add_argument("--lab", action="store_true")
     parser.add_argument("--lab-inventory")
@@ -65,9 +60,6 @@ def load_for_listing(cluster: Cluster | None, reports: str | None) -> None:
 
 def _read_log(reports: Path, cluster: Cluster | None) -> Declarations:
     """Return the declarations in the cluster's log, or without a cluster in the only log."""
-    from rke2_acceptance.records.applylog.chain import LOG_FILE
-    from rke2_acceptance.records.report.overview import read_verified_log
-
     paths = list(reports.glob(f"{cluster.name if cluster else '*'}/{LOG_FILE}"))
     log = read_verified_log(paths[0].parent) if len(paths) == 1 else None
     return log.declarations if log else Declarations()

@@ -3,11 +3,10 @@
 PYTEST_DONT_REWRITE: the command imports this module before pytest starts.
 """
 
-from __future__ import annotations
-
 import os
 import sys
 from pathlib import Path
+lazy from importlib.metadata import version
 
 from rke2_acceptance.cli.arguments import split_positional
 from rke2_acceptance.cli.mistakes import list_misread_options
@@ -26,6 +25,7 @@ from rke2_acceptance.common.workstation.installation import COMMAND, COMMAND_NAM
 from rke2_acceptance.procedures.model.run_kinds import load_function
 from rke2_acceptance.session.arguments.options import ALL_OPTIONS, PREFIXED_OPTIONS
 from rke2_acceptance.session.arguments.shared_options import sharing_options
+lazy from rke2_acceptance.records.applylog.redaction.refused_values import hide_refused_values
 
 _USAGE_ERROR_STATUS = 4
 _PYTEST = "session.commands.launcher:main"
@@ -43,8 +43,6 @@ def run_command_line() -> int:
         status = _dispatch(sys.argv[1:])
         sys.stdout.flush()
     except UsageError as error:
-        from rke2_acceptance.records.applylog.redaction.refused_values import hide_refused_values
-
         print(f"ERROR: {hide_refused_values(str(error), sys.argv[1:])}", file=sys.stderr)
         return _USAGE_ERROR_STATUS
     except BrokenPipeError:
@@ -78,8 +76,6 @@ def _run_without_subcommand(arguments: list[str]) -> int:
         print(format_overview())
         return 0
     if arguments in (["--version"], ["-V"]):
-        from importlib.metadata import version
-
         print(COMMAND_NAME, version(COMMAND_NAME))
         return 0
     return _run("", arguments)

@@ -3,10 +3,10 @@
 PYTEST_DONT_REWRITE: the command imports this module before pytest starts.
 """
 
-from __future__ import annotations
-
 import sys
-from typing import TYPE_CHECKING, Final
+from collections.abc import Callable, Mapping
+from pathlib import Path
+from typing import Final
 
 import yaml
 
@@ -22,10 +22,6 @@ from rke2_acceptance.common.workstation.examples import (
 )
 from rke2_acceptance.common.workstation.installation import COMMAND_NAME
 from rke2_acceptance.common.workstation.yaml_loader import FastSafeLoader
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Mapping
-    from pathlib import Path
 
 _ALL_SCENARIOS: Final = "scenarios"
 _DESCRIPTION: Final = f"""\

@@ -3,8 +3,6 @@
 PYTEST_DONT_REWRITE: the command imports this module before pytest starts.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from rke2_acceptance.cli.arguments import select_options, split_positional
@@ -14,6 +12,7 @@ from rke2_acceptance.common.messages.text import quote_argument
 from rke2_acceptance.common.workstation.installation import COMMAND_NAME
 from rke2_acceptance.session.arguments.options import SUDO_OPTIONS
 from rke2_acceptance.session.commands import launcher
+lazy from rke2_acceptance.cluster.inventory.schema.json_schema import format_json_schema
 
 _DEFAULT_FILE: Final = "cluster.yaml"
 _DESCRIPTION: Final = f"""\
@@ -35,8 +34,6 @@ def describe(_step: str | None) -> Help:
 def main(arguments: list[str]) -> int:
     """Write the inventory, and return the exit status."""
     if "--print-schema" in arguments:
-        from rke2_acceptance.cluster.inventory.schema.json_schema import format_json_schema
-
         print(format_json_schema().rstrip())
         return 0
     files, options = split_positional(arguments)

@@ -3,14 +3,9 @@
 PYTEST_DONT_REWRITE: the command imports this module before pytest starts.
 """
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
+from collections.abc import Iterator
 
 from rke2_acceptance.session.arguments.options import ALL_OPTIONS
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
 
 
 def list_misread_options(arguments: list[str]) -> Iterator[str]:

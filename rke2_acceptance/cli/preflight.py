@@ -3,8 +3,6 @@
 PYTEST_DONT_REWRITE: the command imports this module before pytest starts.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from rke2_acceptance.cli.arguments import select_options, split_positional

@@ -3,8 +3,6 @@
 PYTEST_DONT_REWRITE: the command imports this module before pytest starts.
 """
 
-from __future__ import annotations
-
 import json
 from typing import Final
 
@@ -16,6 +14,8 @@ from rke2_acceptance.procedures.model.run_kinds import RESTORE_STEPS
 from rke2_acceptance.session.arguments.options import SUDO_OPTIONS
 from rke2_acceptance.session.commands import launcher
 from rke2_acceptance.session.restore.options import OPTIONS_BY_STEP
+lazy from rke2_acceptance.records.monitoring.restore import RestoreResult
+lazy from rke2_acceptance.records.monitoring.result import build_schema
 
 _DESCRIPTION: Final = (
     "Gate the restore of an etcd snapshot, or the rollback of an upgrade. The suite observes the "
@@ -57,9 +57,6 @@ def describe(step: str | None) -> Help:
 def main(arguments: list[str]) -> int:
     """Run a step of a restore, and return the exit status."""
     if "--print-schema" in arguments:
-        from rke2_acceptance.records.monitoring.restore import RestoreResult
-        from rke2_acceptance.records.monitoring.result import build_schema
-
         print(json.dumps(build_schema(RestoreResult), indent=2))
         return 0
     words, options = split_positional(arguments)

@@ -3,11 +3,9 @@
 PYTEST_DONT_REWRITE: the command imports this module before pytest starts.
 """
 
-from __future__ import annotations
-
 import argparse
 import os
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
 from rke2_acceptance.cli.arguments import select_options, split_positional
 from rke2_acceptance.cli.declarations import load_for_run
@@ -19,9 +17,7 @@ from rke2_acceptance.common.workstation.installation import COMMAND_NAME, SUITE_
 from rke2_acceptance.procedures.gates import list_gates
 from rke2_acceptance.session.arguments.options import SUDO_OPTIONS
 from rke2_acceptance.session.commands import launcher
-
-if TYPE_CHECKING:
-    from rke2_acceptance.procedures.model.gate import Step
+lazy from rke2_acceptance.procedures.model.gate import Step
 
 _TARGET_OPTIONS: Final = ("--inventory", "--lab")
 _SELECTION_HELP: Final = f"""\

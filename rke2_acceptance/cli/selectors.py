@@ -3,14 +3,10 @@
 PYTEST_DONT_REWRITE: the command imports this module before pytest starts.
 """
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from rke2_acceptance.procedures.gates import GATES, STEPS, Gate, list_gates, list_steps
-
-if TYPE_CHECKING:
-    from rke2_acceptance.procedures.model.gate import Step
+lazy from rke2_acceptance.procedures.model.gate import Step
 
 PHASES: Final = tuple(phase.value.lower() for phase in STEPS)
 PHASES_AND_GATES: Final = (*PHASES, *(gate.id for gate in GATES))

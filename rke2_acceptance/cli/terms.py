@@ -8,6 +8,7 @@ from typing import Final
 
 from rke2_acceptance.common.workstation.installation import COMMAND_NAME
 from rke2_acceptance.procedures.gates import FREEZE_ADVICE
+lazy from rke2_acceptance.components.restore_drill.seal import SEAL_DIR
 
 _SEE_STATUS: Final = f"`{COMMAND_NAME} status` shows what is open, and prints the next command."
 _REPAIR: Final = "Remove the cause that the card names, and run its `re-run` command."
@@ -73,8 +74,6 @@ def describe_term(word: str) -> tuple[str, Iterable[tuple[str, str]]] | None:
 
 def _describe_freeze() -> Iterator[tuple[str, str]]:
     """Yield the labelled rows that describe a FREEZE and the ways out of it."""
-    from rke2_acceptance.components.restore_drill.seal import SEAL_DIR
-
     yield (
         "meaning",
         (

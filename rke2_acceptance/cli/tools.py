@@ -3,8 +3,6 @@
 PYTEST_DONT_REWRITE: the command imports this module before pytest starts.
 """
 
-from __future__ import annotations
-
 import runpy
 import sys
 

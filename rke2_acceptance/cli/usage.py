@@ -3,17 +3,13 @@
 PYTEST_DONT_REWRITE: the command imports this module before pytest starts.
 """
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, Final, NamedTuple
+from collections.abc import Callable, Sequence
+from typing import Final, NamedTuple
 
 from rke2_acceptance.cli.help import Help, format_table, wrap
 from rke2_acceptance.common.messages.text import quote_argument
 from rke2_acceptance.common.workstation.installation import COMMAND_NAME
 from rke2_acceptance.procedures.model.run_kinds import load_function
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Sequence
 
 
 class UsageError(Exception):

@@ -1,15 +1,11 @@
 """Adapts the commands in advice and in the log to the node on which they run."""
 
-from __future__ import annotations
-
 import re
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from rke2_acceptance.cluster.queries.findings import reword
 from rke2_acceptance.cluster.transport.adaptation import adapt_command
-
-if TYPE_CHECKING:
-    from rke2_acceptance.cluster.inventory.cluster import Cluster
+lazy from rke2_acceptance.cluster.inventory.cluster import Cluster
 
 _COMMAND_ON_HOST = re.compile(r"(?P<prefix>\b[Oo]n (?P<host>the node|[\w.-]+): )(?P<command>.*)")
 

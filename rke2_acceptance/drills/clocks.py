@@ -4,16 +4,12 @@ The cluster keeps running during such a pause. The pause must therefore count as
 samples, but it must not count against the time that an undo may take.
 """
 
-from __future__ import annotations
-
 import math
 import threading
 import time
+from collections.abc import Iterator
 from contextlib import contextmanager
-from typing import TYPE_CHECKING, Final
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
+from typing import Final
 
 _MIN_SLEEP_SECONDS: Final = 0.1
 """A smaller difference between two clocks is drift or rounding."""

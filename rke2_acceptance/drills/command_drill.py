@@ -1,10 +1,8 @@
 """A drill that consists of shell commands on one node, so that it needs no subclass."""
 
-from __future__ import annotations
-
 import shlex
+from collections.abc import Sequence
 from dataclasses import KW_ONLY, dataclass
-from typing import TYPE_CHECKING
 
 from rke2_acceptance.cluster.queries.findings import Finding, Fix
 from rke2_acceptance.cluster.queries.requests import HostCommand
@@ -13,14 +11,10 @@ from rke2_acceptance.common.messages.quotes import note_keys
 from rke2_acceptance.drills.run_drill import Drill
 from rke2_acceptance.drills.step import Step
 from rke2_acceptance.drills.undo import Undo
-
-if TYPE_CHECKING:
-    from collections.abc import Sequence
-
-    from rke2_acceptance.cluster.inventory.cluster import Node
-    from rke2_acceptance.cluster.queries.findings import Findings
-    from rke2_acceptance.drills.availability.gaps import AllowedGap
-    from rke2_acceptance.drills.context import DrillContext
+lazy from rke2_acceptance.cluster.inventory.cluster import Node
+lazy from rke2_acceptance.cluster.queries.findings import Findings
+lazy from rke2_acceptance.drills.availability.gaps import AllowedGap
+lazy from rke2_acceptance.drills.context import DrillContext
 
 
 @dataclass

@@ -1,7 +1,6 @@
 """Checks the cluster's health before and after a drill. The session supplies the checks."""
 
-from __future__ import annotations
-
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from enum import Enum, auto
 from typing import TYPE_CHECKING, Any, NoReturn, Protocol
@@ -11,8 +10,6 @@ from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.drills.step import build_display_fields
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Sequence
-
     from rke2_acceptance.cluster.inventory.cluster import Cluster, Node
     from rke2_acceptance.cluster.inventory.parts import Part
     from rke2_acceptance.cluster.queries.requests import Client

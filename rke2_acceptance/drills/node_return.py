@@ -1,9 +1,8 @@
 """Defines when a node has returned from a drill: it is as healthy as it was before."""
 
-from __future__ import annotations
-
+from collections.abc import Collection, Iterator, Mapping
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from rke2_acceptance.cluster.queries.findings import (
     NO_HINT,
@@ -15,13 +14,9 @@ from rke2_acceptance.cluster.queries.findings import (
 from rke2_acceptance.cluster.queries.host.units import format_unit_hint, get_rke2_unit_name
 from rke2_acceptance.cluster.queries.results import Unknown
 from rke2_acceptance.cluster.queries.subjects import Kind, Subject
-
-if TYPE_CHECKING:
-    from collections.abc import Collection, Iterator, Mapping
-
-    from rke2_acceptance.cluster.inventory.cluster import Node
-    from rke2_acceptance.cluster.inventory.limits import Limits
-    from rke2_acceptance.cluster.queries.findings import Findings
+lazy from rke2_acceptance.cluster.inventory.cluster import Node
+lazy from rke2_acceptance.cluster.inventory.limits import Limits
+lazy from rke2_acceptance.cluster.queries.findings import Findings
 
 # The apply log stores these names of a node's parts.
 RKE2: Final = "RKE2"

@@ -3,9 +3,8 @@
 A report consists of a headline, what was observed, and what to do next. Each note is one line.
 """
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, Final, Self
+from collections.abc import Sequence
+from typing import Final, Self
 
 from rke2_acceptance.cluster.queries.findings import (
     NO_HINT,
@@ -14,9 +13,6 @@ from rke2_acceptance.cluster.queries.findings import (
     get_hint_label,
     split_into_findings,
 )
-
-if TYPE_CHECKING:
-    from collections.abc import Sequence
 
 OBSERVED_LABEL: Final = "observed"
 

@@ -4,15 +4,14 @@ Throughout a drill, a check that fails raises `CheckFailedError`. A query that c
 change whose outcome is unknown, raises `InconclusiveError`.
 """
 
-from __future__ import annotations
-
 import itertools
 import time
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, field
 from functools import partial
 from operator import not_
-from typing import TYPE_CHECKING, Any, Protocol
+from typing import Any, Protocol
 
 from rke2_acceptance.cluster.queries.deadline import Deadline
 from rke2_acceptance.cluster.queries.findings import check_all, format_findings, require_no_findings
@@ -31,15 +30,11 @@ from rke2_acceptance.drills.node_return import (
     describe_unawaited_parts,
 )
 from rke2_acceptance.drills.units import DrillUnits
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
-
-    from rke2_acceptance.cluster.inventory.cluster import Cluster, Node
-    from rke2_acceptance.cluster.queries.findings import Findings
-    from rke2_acceptance.cluster.queries.requests import Client, HostCommand
-    from rke2_acceptance.drills.authorization import Authorization
-    from rke2_acceptance.drills.locks import DrillLocks
+lazy from rke2_acceptance.cluster.inventory.cluster import Cluster, Node
+lazy from rke2_acceptance.cluster.queries.findings import Findings
+lazy from rke2_acceptance.cluster.queries.requests import Client, HostCommand
+lazy from rke2_acceptance.drills.authorization import Authorization
+lazy from rke2_acceptance.drills.locks import DrillLocks
 
 INTERRUPT_WITHOUT_UNDO = "stop at the next safe point without undoing anything"
 

@@ -3,9 +3,8 @@
 The built-in drills choose a safe target. This is the last guard for them and for custom drills.
 """
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, Final
+from collections.abc import Collection, Iterable, Iterator, Sequence
+from typing import Final
 
 from rke2_acceptance.cluster.inventory.drill_targets import find_reason_not_to_stop
 from rke2_acceptance.cluster.queries.findings import NO_HINT, Finding, Hint
@@ -18,13 +17,9 @@ from rke2_acceptance.drills.disruptive_commands import (
 from rke2_acceptance.drills.health import DisruptionKind
 from rke2_acceptance.drills.locks import DrillRefusedError
 from rke2_acceptance.drills.step import Step, StepMode
-
-if TYPE_CHECKING:
-    from collections.abc import Collection, Iterable, Iterator, Sequence
-
-    from rke2_acceptance.cluster.inventory.cluster import Cluster, Node
-    from rke2_acceptance.drills.context import DrillContext
-    from rke2_acceptance.drills.undo import Undo
+lazy from rke2_acceptance.cluster.inventory.cluster import Cluster, Node
+lazy from rke2_acceptance.drills.context import DrillContext
+lazy from rke2_acceptance.drills.undo import Undo
 
 DISRUPTION_KINDS: Final = {
     CommandEffect.STOP: DisruptionKind.STOP,

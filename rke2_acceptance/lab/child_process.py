@@ -4,17 +4,16 @@ Inside pytest's process, the lab would delay the suite's deadlines and receive t
 The lab exits when its stdin closes, so it is not left behind if pytest is killed.
 """
 
-from __future__ import annotations
-
 import contextlib
 import json
 import select
 import subprocess
 import sys
 import tempfile
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from pathlib import Path
-from typing import IO, TYPE_CHECKING, Any
+from typing import IO, Any
 
 from rke2_acceptance.common.workstation.examples import (
     UnknownExampleError,
@@ -22,11 +21,7 @@ from rke2_acceptance.common.workstation.examples import (
     find_scenario,
 )
 from rke2_acceptance.common.workstation.installation import PACKAGE_DIR
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Sequence
-
-    from rke2_acceptance.procedures.rolls.state import Roll
+lazy from rke2_acceptance.procedures.rolls.state import Roll
 
 # Starting takes well under a second; a machine under full load may need longer.
 _START_TIMEOUT_SECONDS = 30.0

@@ -3,16 +3,14 @@
 Every command has a new lab, which first runs all the lines that earlier steps have printed.
 """
 
-from __future__ import annotations
-
 import json
 import shlex
 from contextlib import suppress
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
-if TYPE_CHECKING:
-    from rke2_acceptance.lab.child_process import LabProcess
+lazy from rke2_acceptance.lab.child_process import LabProcess
+lazy from rke2_acceptance.operations.restore.action_file import FAILURE_PREFIX
 
 # One action may run on hundreds of nodes, which takes longer than other control messages.
 _ACTION_SECONDS = 300
@@ -96,8 +94,6 @@ class RestoreRehearsal:
 
 def _remove_failure_records(actions: list[dict[str, Any]]) -> None:
     """Remove the records beside the actions' files, because the replay counts failures again."""
-    from rke2_acceptance.operations.restore.action_file import FAILURE_PREFIX  # noqa: PLC0415
-
     lines = (line for action in actions for line in action["restore-commands"])
     workspaces = {Path(shlex.split(line)[1]).parent for line in lines if line.startswith("bash ")}
     for workspace in workspaces:

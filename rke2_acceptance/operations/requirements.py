@@ -4,11 +4,10 @@
 are only warnings, because each can be provided at any time before its gate runs.
 """
 
-from __future__ import annotations
-
+from collections.abc import Collection, Iterable, Iterator
 from dataclasses import dataclass
 from functools import partial
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from rke2_acceptance.cluster.inventory.parts import Part
 from rke2_acceptance.cluster.queries.commands import (
@@ -33,12 +32,8 @@ from rke2_acceptance.components.preconditions.bastion import (
 from rke2_acceptance.components.preconditions.checkouts import get_bastion_checkout_location
 from rke2_acceptance.drills.notes import format_notes
 from rke2_acceptance.procedures.runbook.phases import Phase
-
-if TYPE_CHECKING:
-    from collections.abc import Collection, Iterable, Iterator
-
-    from rke2_acceptance.cluster.inventory.cluster import Cluster
-    from rke2_acceptance.procedures.model.gate import Step
+lazy from rke2_acceptance.cluster.inventory.cluster import Cluster
+lazy from rke2_acceptance.procedures.model.gate import Step
 
 
 @dataclass(frozen=True, slots=True)

@@ -6,12 +6,11 @@ instead, which also keeps their history apart from that of runs with SSH. Each c
 portions that it leaves out, so two runs can be compared by how much access they had.
 """
 
-from __future__ import annotations
-
 import os
 from dataclasses import replace
+from datetime import datetime
 from pathlib import Path
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 import pytest
 
@@ -33,15 +32,11 @@ from rke2_acceptance.operations.discovery.discover import (
 from rke2_acceptance.records.applylog.redaction.redact import REDACTOR
 from rke2_acceptance.session.connect import listen_for_secrets
 from rke2_acceptance.session.state import CLIENT
-
-if TYPE_CHECKING:
-    from datetime import datetime
-
-    from rke2_acceptance.cluster.inventory.cluster import Cluster
-    from rke2_acceptance.cluster.inventory.loader import Settings
-    from rke2_acceptance.cluster.transport.kube.user_kubeconfig import UserKubeconfig
-    from rke2_acceptance.cluster.transport.remote_client import RemoteClient
-    from rke2_acceptance.session.output.live import LiveLine
+lazy from rke2_acceptance.cluster.inventory.cluster import Cluster
+lazy from rke2_acceptance.cluster.inventory.loader import Settings
+lazy from rke2_acceptance.cluster.transport.kube.user_kubeconfig import UserKubeconfig
+lazy from rke2_acceptance.cluster.transport.remote_client import RemoteClient
+lazy from rke2_acceptance.session.output.live import LiveLine
 
 KUBECONFIG: Final[pytest.StashKey[UserKubeconfig]] = pytest.StashKey()
 SETTINGS: Final[pytest.StashKey[Settings]] = pytest.StashKey()

@@ -1,8 +1,7 @@
 """The pytest plugin of `backup verify`, which turns the options into the check's request."""
 
-from __future__ import annotations
-
 import os
+from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
 from typing import TYPE_CHECKING, BinaryIO
@@ -15,8 +14,6 @@ from rke2_acceptance.procedures.model.run_kinds import RERUN_FACT
 from rke2_acceptance.session.state import CLUSTER
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator
-
     from rke2_acceptance.session.run import Run
 
 

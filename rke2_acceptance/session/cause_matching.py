@@ -1,8 +1,7 @@
 """Decides which of the measured faults explains each finding of a gate."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, NamedTuple
+from collections.abc import Callable, Iterable, Sequence
+from typing import NamedTuple
 
 from rke2_acceptance.cluster.queries.finding_codes import FindingCode
 from rke2_acceptance.cluster.queries.findings import Finding, Fix
@@ -13,11 +12,7 @@ from rke2_acceptance.common.findings.causes import (
     is_shown_by_gate,
 )
 from rke2_acceptance.operations.diagnosis.examination.gate_causes import Causes
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable, Sequence
-
-    from rke2_acceptance.cluster.inventory.cluster import Cluster
+lazy from rke2_acceptance.cluster.inventory.cluster import Cluster
 
 
 class Match(NamedTuple):

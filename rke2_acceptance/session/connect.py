@@ -1,8 +1,6 @@
 """Creates the client of a run, which uses one connection per host and shows its progress."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
+lazy import pytest
 
 from rke2_acceptance.cluster.queries.secrets import (
     add_password_listener,
@@ -15,13 +13,9 @@ from rke2_acceptance.cluster.transport.ssh.credentials import get_passphrase_pro
 from rke2_acceptance.records.applylog.redaction.redact import REDACTOR
 from rke2_acceptance.records.applylog.redaction.replies import learn_from_reply
 from rke2_acceptance.session.sudo_password import load_sudo_password
-
-if TYPE_CHECKING:
-    import pytest
-
-    from rke2_acceptance.cluster.inventory.cluster import Cluster
-    from rke2_acceptance.cluster.transport.ssh.sudo import SudoPassword
-    from rke2_acceptance.session.output.live import LiveLine
+lazy from rke2_acceptance.cluster.inventory.cluster import Cluster
+lazy from rke2_acceptance.cluster.transport.ssh.sudo import SudoPassword
+lazy from rke2_acceptance.session.output.live import LiveLine
 
 
 class _Shared:

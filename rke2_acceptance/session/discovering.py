@@ -1,8 +1,7 @@
 """The plugin for `--ssh` and `--kubeconfig`, which discovers the run's cluster."""
 
-from __future__ import annotations
-
 import os
+from collections.abc import Generator
 from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
@@ -47,8 +46,6 @@ from rke2_acceptance.session.shared_client import get_shared_client
 from rke2_acceptance.session.state import CLIENT, CLUSTER, COMMAND_FAILED, RUN
 
 if TYPE_CHECKING:
-    from collections.abc import Generator
-
     from rke2_acceptance.cluster.inventory.cluster import Cluster
     from rke2_acceptance.cluster.transport.remote_client import RemoteClient
 

@@ -4,20 +4,15 @@ The log stores only digests of what was accepted. A failure is therefore compare
 each earlier release too. `selftests/project/test_accepted_wordings.py` notices a missing entry.
 """
 
-from __future__ import annotations
-
 import re
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from functools import partial
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
 from rke2_acceptance.cluster.queries.findings import Finding, format_findings, split_into_findings
 from rke2_acceptance.common.findings.verdicts import CheckFailedError
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
-
-    from rke2_acceptance.session.outcomes import GateAttempt
+lazy from rke2_acceptance.session.outcomes import GateAttempt
 
 type _Revert = Callable[[Sequence[Finding]], Sequence[Finding]]
 _DRIFT_DETAILS: Final = {("drift was seen",), ("drift was not seen as OutOfSync",)}

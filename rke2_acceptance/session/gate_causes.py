@@ -4,12 +4,11 @@ A gate's `symptom_of` lists the faults that can explain its failure, and a faile
 own. A fault absorbs only the findings that are marked with `may_be_effect`, such as "not Ready".
 """
 
-from __future__ import annotations
-
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime
 from functools import cached_property
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 import msgspec
 
@@ -31,16 +30,12 @@ from rke2_acceptance.records.applylog.explanations import CAUSES, Explanation
 from rke2_acceptance.session.cause_matching import list_subjects, match_causes
 from rke2_acceptance.session.gate_advice import find_occasion
 from rke2_acceptance.session.records import serialize_finding
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Sequence
-
-    from rke2_acceptance.cluster.inventory.cluster import Node
-    from rke2_acceptance.cluster.queries.deadline import Clock
-    from rke2_acceptance.cluster.queries.findings import Finding
-    from rke2_acceptance.cluster.queries.requests import Client
-    from rke2_acceptance.session.outcomes import GateAttempt
-    from rke2_acceptance.session.run_state import RunState
+lazy from rke2_acceptance.cluster.inventory.cluster import Node
+lazy from rke2_acceptance.cluster.queries.deadline import Clock
+lazy from rke2_acceptance.cluster.queries.findings import Finding
+lazy from rke2_acceptance.cluster.queries.requests import Client
+lazy from rke2_acceptance.session.outcomes import GateAttempt
+lazy from rke2_acceptance.session.run_state import RunState
 
 _MAX_AGE_SECONDS: Final = 15.0
 """Gates that fail at once share one measurement. After a gate has waited, it is taken again."""

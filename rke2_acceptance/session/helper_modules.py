@@ -1,17 +1,12 @@
 """Has pytest show the values of a failed `assert` in the modules that a user's tests import."""
 
-from __future__ import annotations
-
 import sys
-from typing import TYPE_CHECKING
+from collections.abc import Iterable
+from pathlib import Path
 
 import pytest
 
 from rke2_acceptance.common.findings.verdicts import INTERNAL_PACKAGES
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable
-    from pathlib import Path
 
 
 def rewrite_assertions_in(directories: Iterable[Path]) -> None:

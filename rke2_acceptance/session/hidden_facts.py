@@ -1,18 +1,14 @@
 """Keeps a user's gate from comparing with a fact that the log has only as `[redacted]`."""
 
-from __future__ import annotations
-
 import json
 from collections import UserDict
-from typing import TYPE_CHECKING, Any
+from collections.abc import Mapping
+from typing import Any
 
 from rke2_acceptance.cluster.queries.findings import Finding, Fix
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.common.messages.random_words import REDACTED_MARKER
 from rke2_acceptance.records.applylog.redaction.redact import REDACTOR
-
-if TYPE_CHECKING:
-    from collections.abc import Mapping
 
 _ADVICE = "record a digest of it, under a name that does not mean a secret"
 

@@ -5,14 +5,13 @@ shell. So the gates are added only where there are no other tests. Every pytest 
 environment loads this module, so it imports little.
 """
 
-from __future__ import annotations
-
 import os
 import re
 import shlex
 import sys
+from collections.abc import Generator
 from pathlib import Path
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 import pytest
 from _pytest.pathlib import fnmatch_ex
@@ -20,9 +19,6 @@ from _pytest.pathlib import fnmatch_ex
 from rke2_acceptance.common.workstation.installation import COMMAND_NAME, SUITE_DIR
 from rke2_acceptance.procedures.model.run_kinds import list_selected_kinds
 from rke2_acceptance.session.arguments import invocation
-
-if TYPE_CHECKING:
-    from collections.abc import Generator
 
 _TESTS_DIR: Final = SUITE_DIR / "tests"
 _SUITE_MARKER: Final = re.compile(r"gate_\w+|destructive|drill|health")

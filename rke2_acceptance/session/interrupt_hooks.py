@@ -1,7 +1,6 @@
 """Hooks that turn an interrupt into an UNKNOWN verdict and keep it from cutting an undo short."""
 
-from __future__ import annotations
-
+from collections.abc import Generator
 from contextlib import nullcontext
 from dataclasses import replace
 from typing import TYPE_CHECKING
@@ -16,8 +15,6 @@ from rke2_acceptance.session.outcomes import RunInterruptedError
 from rke2_acceptance.session.state import RUN, SIGNAL_HANDLER
 
 if TYPE_CHECKING:
-    from collections.abc import Generator
-
     from rke2_acceptance.cluster.queries.requests import Result
     from rke2_acceptance.session.run import Run
 

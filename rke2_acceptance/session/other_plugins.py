@@ -1,10 +1,9 @@
 """Keeps other plugins from repeating a gate or timing it out, whatever their names are."""
 
-from __future__ import annotations
-
 import faulthandler
 import signal
 import threading
+from collections.abc import Generator
 from functools import wraps
 from typing import TYPE_CHECKING, Any, Final
 
@@ -15,8 +14,6 @@ from rke2_acceptance.session.interrupt_hooks import get_run
 from rke2_acceptance.session.marks import get_gate_key, get_gate_or_check
 
 if TYPE_CHECKING:
-    from collections.abc import Generator
-
     from rke2_acceptance.session.run import Run
 
 _SETUP_STARTED: Final = pytest.StashKey[bool]()

@@ -1,9 +1,9 @@
 """Builds the log records of gates, and writes them, compactly if a scheduled run has no news."""
 
-from __future__ import annotations
-
+from collections.abc import Sequence
 from dataclasses import dataclass, field, replace
-from typing import TYPE_CHECKING, Any
+from pathlib import Path
+from typing import Any
 
 from rke2_acceptance.cluster.inventory.access import Reason, ReasonCode
 from rke2_acceptance.cluster.inventory.health_checks import find_check
@@ -44,15 +44,10 @@ from rke2_acceptance.records.applylog.step_effects import (
 from rke2_acceptance.records.report.left_out import explain_unmeasured
 from rke2_acceptance.session.fault_identities import list_outranked, serialize_faults
 from rke2_acceptance.session.outcomes import GateAttempt, decide_verdict, format_failure_reason
-
-if TYPE_CHECKING:
-    from collections.abc import Sequence
-    from pathlib import Path
-
-    from rke2_acceptance.cluster.inventory.cluster import Cluster
-    from rke2_acceptance.cluster.queries.requests import Request, Result
-    from rke2_acceptance.drills.recovery import UndoFailedError
-    from rke2_acceptance.session.run_state import RunState
+lazy from rke2_acceptance.cluster.inventory.cluster import Cluster
+lazy from rke2_acceptance.cluster.queries.requests import Request, Result
+lazy from rke2_acceptance.drills.recovery import UndoFailedError
+lazy from rke2_acceptance.session.run_state import RunState
 
 MAX_LOGGED_ITEMS = 50
 

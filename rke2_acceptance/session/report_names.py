@@ -1,23 +1,20 @@
 """Gives each run's report a name that says what was selected, and that no other run uses."""
 
-from __future__ import annotations
-
 import fcntl
 import re
 import zlib
+from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager, suppress
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
-from typing import TYPE_CHECKING, Final
+from typing import Final
+
+lazy import pytest
 
 from rke2_acceptance.common.workstation.installation import SUITE_DIR
 from rke2_acceptance.records.applylog.errors import LedgerError
 from rke2_acceptance.records.applylog.private_directory import PrivateDirectory
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
-
-    import pytest
+lazy from rke2_acceptance.records.applylog.redaction.redact import redact
 
 _LOCK_FILE: Final = "reports.lock"
 _MAX_NAME_BYTES: Final = 60
@@ -30,8 +27,6 @@ def name_selection(config: pytest.Config) -> str:
         return "adopt"
     parts = [",".join(option.gate) or option.markexpr or _name_paths(config)]
     if option.keyword:
-        from rke2_acceptance.records.applylog.redaction.redact import redact
-
         parts.append(redact(option.keyword))
     if config.getoption("lf", None):
         parts.append("last-failed")

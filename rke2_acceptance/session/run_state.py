@@ -1,11 +1,10 @@
 """The state of one run against one cluster: its client, its log and its verdicts so far."""
 
-from __future__ import annotations
-
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 from datetime import UTC, datetime
 from functools import cached_property
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from rke2_acceptance.cluster.queries.polling import SharedTimeouts
 from rke2_acceptance.cluster.queries.requests import CommandResult, HostCommand
@@ -17,20 +16,17 @@ from rke2_acceptance.records.applylog.record import GateRecord, LineKind
 from rke2_acceptance.records.applylog.state.gate_status import StatusEvaluator
 from rke2_acceptance.session.order.prerequisite_cache import PrerequisiteCache
 from rke2_acceptance.session.output.live import LiveLine
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable, Mapping
-
-    from rke2_acceptance.cluster.inventory.cluster import Cluster, Node
-    from rke2_acceptance.cluster.transport.remote_client import RemoteClient
-    from rke2_acceptance.common.findings.attestations import Attestation
-    from rke2_acceptance.procedures.gates import Gate
-    from rke2_acceptance.procedures.model.gate import Step
-    from rke2_acceptance.procedures.model.procedure import TaskGraph
-    from rke2_acceptance.records.applylog.ledger import Ledger
-    from rke2_acceptance.session.arguments.adoption import AdoptedGate
-    from rke2_acceptance.session.changes.drill_activity import DrillActivity
-    from rke2_acceptance.session.outcomes import GateAttempt
+lazy from rke2_acceptance.cluster.inventory.cluster import Cluster, Node
+lazy from rke2_acceptance.cluster.transport.remote_client import RemoteClient
+lazy from rke2_acceptance.common.findings.attestations import Attestation
+lazy from rke2_acceptance.procedures.gates import Gate
+lazy from rke2_acceptance.procedures.model.gate import Step
+lazy from rke2_acceptance.procedures.model.procedure import TaskGraph
+lazy from rke2_acceptance.records.applylog.ledger import Ledger
+lazy from rke2_acceptance.session.arguments.adoption import AdoptedGate
+lazy from rke2_acceptance.session.changes.drill_activity import DrillActivity
+lazy from rke2_acceptance.session.connect import create_client
+lazy from rke2_acceptance.session.outcomes import GateAttempt
 
 
 @dataclass
@@ -89,8 +85,6 @@ class RunState:
     @cached_property
     def client(self) -> RemoteClient:
         """Return the client for the bastion connection, which is imported on first use."""
-        from rke2_acceptance.session.connect import create_client
-
         return create_client(self.cluster, self.live)
 
     def run_on_admin_host(self, command: str) -> str:

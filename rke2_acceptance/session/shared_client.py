@@ -1,17 +1,11 @@
 """The one client that discovery and the command after it share."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
+lazy import pytest
 
 from rke2_acceptance.session.connect import create_client
 from rke2_acceptance.session.state import CLIENT, CLUSTER
-
-if TYPE_CHECKING:
-    import pytest
-
-    from rke2_acceptance.cluster.transport.remote_client import RemoteClient
-    from rke2_acceptance.session.output.live import LiveLine
+lazy from rke2_acceptance.cluster.transport.remote_client import RemoteClient
+lazy from rke2_acceptance.session.output.live import LiveLine
 
 
 def get_shared_client(config: pytest.Config, live: LiveLine) -> RemoteClient:

@@ -1,26 +1,20 @@
 """The keys under which the session stores its state in pytest's config."""
 
-from __future__ import annotations
-
 import sys
-from typing import TYPE_CHECKING
+from pathlib import Path
 
 import pytest
 
 from rke2_acceptance.cluster.queries.findings import Finding, Fix
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.common.messages.text import sanitize
-
-if TYPE_CHECKING:
-    from pathlib import Path
-
-    from rke2_acceptance.cluster.inventory.cluster import Cluster, Node
-    from rke2_acceptance.cluster.transport.remote_client import RemoteClient
-    from rke2_acceptance.operations.roll_checks.context import RollContext
-    from rke2_acceptance.procedures.model.declarations import Declarations
-    from rke2_acceptance.session.interrupts import SignalHandler
-    from rke2_acceptance.session.rolls.request import RollRequest
-    from rke2_acceptance.session.run import Run
+lazy from rke2_acceptance.cluster.inventory.cluster import Cluster, Node
+lazy from rke2_acceptance.cluster.transport.remote_client import RemoteClient
+lazy from rke2_acceptance.operations.roll_checks.context import RollContext
+lazy from rke2_acceptance.procedures.model.declarations import Declarations
+lazy from rke2_acceptance.session.interrupts import SignalHandler
+lazy from rke2_acceptance.session.rolls.request import RollRequest
+lazy from rke2_acceptance.session.run import Run
 
 CLUSTER: pytest.StashKey[Cluster] = pytest.StashKey()
 ERROR_HAS_COMMAND: pytest.StashKey[bool] = pytest.StashKey()

@@ -1,15 +1,14 @@
 """Gets the sudo password from the terminal or from a file, and remembers a refused file."""
 
-from __future__ import annotations
-
 import codecs
 import getpass
 import hashlib
 import os
+from collections.abc import Callable, Sequence
 from contextlib import suppress
 from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 import pytest
 
@@ -19,11 +18,7 @@ from rke2_acceptance.common.workstation.small_file import UnreadableFileError, r
 from rke2_acceptance.records.applylog.redaction.redact import REDACTOR
 from rke2_acceptance.session.arguments.invocation import PREFLIGHT_PLUGIN
 from rke2_acceptance.session.arguments.options import Terminal
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Sequence
-
-    from rke2_acceptance.cluster.inventory.cluster import Node
+lazy from rke2_acceptance.cluster.inventory.cluster import Node
 
 _TERMINAL: Final = Path("/dev/tty")
 _MAX_PASSWORD_BYTES: Final = 255

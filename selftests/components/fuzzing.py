@@ -1,20 +1,15 @@
 """Fuzzing helpers that produce arbitrary text and corrupted copies of real output."""
 
-from __future__ import annotations
-
 import json
+from collections.abc import Callable, Mapping
 from contextlib import suppress
-from typing import TYPE_CHECKING, ClassVar
+from typing import ClassVar
 
 import pytest
 from hypothesis import HealthCheck, example, given, settings
 from hypothesis import strategies as st
 
 from rke2_acceptance.cluster.queries.results import ParseError
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Mapping
-
 
 VALUES = st.recursive(
     st.none() | st.booleans() | st.integers() | st.floats() | st.text(max_size=8),

@@ -1,12 +1,11 @@
 """A fake, healthy six-node cluster whose API objects a test can break one at a time."""
 
-from __future__ import annotations
-
 import json
+from collections.abc import Callable
 from copy import deepcopy
 from dataclasses import dataclass, field
 from datetime import timedelta
-from typing import TYPE_CHECKING, Any
+from typing import Any
 from urllib.parse import quote, unquote
 
 from rke2_acceptance.cluster.queries.requests import (
@@ -19,10 +18,6 @@ from rke2_acceptance.cluster.queries.requests import (
 from rke2_acceptance.lab.api.objects import add_required_pod_fields
 from selftests.components.texts import CPS, startup_replies, unit
 from selftests.components.world import AT, Reply, World, build_result, wetopi
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
 
 WORKERS = ("rke-platform01", "rke-platform02", "rke-platform03")
 NODES = (*CPS, *WORKERS)

@@ -3,10 +3,8 @@
 A client can return JSON in another format than the command printed (kubernetes-client/python#1032).
 """
 
-from __future__ import annotations
-
 import json
-from typing import TYPE_CHECKING
+from collections.abc import Callable
 
 import pytest
 from hypothesis import HealthCheck, given, settings
@@ -56,9 +54,6 @@ from selftests.components.texts import (
     unit,
 )
 from selftests.components.world import AT, Reply, healthy
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
 
 
 def conf_parser(text):

@@ -1,9 +1,7 @@
 """Fuzz tests: every parser that drills use returns a value or raises `ParseError`."""
 
-from __future__ import annotations
-
 import json
-from typing import TYPE_CHECKING
+from collections.abc import Callable
 
 import pytest
 
@@ -45,9 +43,6 @@ from selftests.components.texts import CPS, items, unit
 from selftests.components.workers.test_drains import CONTROLLERS, budgets
 from selftests.components.workers.test_reboot import NEW
 from selftests.drills.test_drill_units import shown
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
 
 SERVICES = unit("keepalived.service") + "\n" + unit("rke2-server.service")
 STEP = shown("a.service", "loaded", "active", "exited", Result="success", ExecMainStatus="0")

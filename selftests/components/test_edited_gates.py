@@ -20,7 +20,7 @@ def edit_gate(monkeypatch, gate, old, new):
     assert source.count(old) == 1
     source = source[source.index("@retry(") :].replace(old, new)
     namespace = dict(function.__globals__)
-    exec(f"from __future__ import annotations\n{source}", namespace)
+    exec(source, namespace)
     monkeypatch.setitem(load_gate_functions(), gate, namespace[function.__name__])
 
 

@@ -1,13 +1,11 @@
 """A fake, healthy cluster whose replies a test can break one at a time."""
 
-from __future__ import annotations
-
 import json
+from collections.abc import Callable
 from dataclasses import dataclass, field
 from datetime import UTC, datetime
 from functools import cache
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 from rke2_acceptance.cluster.inventory.loader import load_inventory
 from rke2_acceptance.cluster.queries.host.clocks import CLOCK_COMMAND
@@ -74,12 +72,8 @@ from selftests.components.texts import (
     startup_replies,
     unit,
 )
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    from rke2_acceptance.cluster.inventory.cluster import Cluster
-    from rke2_acceptance.cluster.queries.requests import Request, Result
+lazy from rke2_acceptance.cluster.inventory.cluster import Cluster
+lazy from rke2_acceptance.cluster.queries.requests import Request, Result
 
 ROOT = Path(__file__).parents[2]
 AT = datetime(2026, 11, 30, 12, 0, tzinfo=UTC)

@@ -1,7 +1,5 @@
 """Tests of the sampler itself, with fake probes."""
 
-from __future__ import annotations
-
 import threading
 import time
 from dataclasses import dataclass, field

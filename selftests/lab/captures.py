@@ -1,7 +1,5 @@
 """Loads captured outputs of real programs and normalizes outputs for comparison."""
 
-from __future__ import annotations
-
 import re
 from dataclasses import dataclass
 from pathlib import Path

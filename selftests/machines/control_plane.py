@@ -1,7 +1,5 @@
 """Creates a control plane's directories in a temporary location for the fake `rke2`."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from machines import render, topology

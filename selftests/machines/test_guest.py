@@ -1,7 +1,5 @@
 """Tests of the fake `rke2` that run without a machine."""
 
-from __future__ import annotations
-
 import dataclasses
 import json
 import socket

@@ -1,7 +1,5 @@
 """Tests of the workers' setup and of the gates that the lab runs on them."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 from string import Template

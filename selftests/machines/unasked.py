@@ -5,8 +5,6 @@ cluster's identity. Each line says that the gate was not measured. These gates c
 attested, so the lines count only in runs with `pytest -p selftests.machines.unasked`.
 """
 
-from __future__ import annotations
-
 import sys
 from dataclasses import replace
 from datetime import UTC, datetime

@@ -1,7 +1,5 @@
 """Extracts the shell commands that the README and the manual show."""
 
-from __future__ import annotations
-
 import re
 import shlex
 from dataclasses import dataclass

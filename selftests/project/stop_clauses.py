@@ -1,7 +1,5 @@
 """The runbook's STOP clauses, each with the gates that check it."""
 
-from __future__ import annotations
-
 CLAUSES: tuple[tuple[str, str, tuple[str, ...]], ...] = (
     ("Phase B", "/readyz via VIP fails", ("B.1", "B.4")),
     ("Phase B", "any playbook play fails", ("B.6", "B.7", "B.8")),

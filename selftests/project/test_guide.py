@@ -1,7 +1,5 @@
 """Every command in the manual is accepted, and the bring-up guide covers the whole runbook."""
 
-from __future__ import annotations
-
 import importlib.util
 import re
 import shlex

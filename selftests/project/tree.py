@@ -50,7 +50,7 @@ def parsed(path):
 def imports(path, *, run_time=False):
     """Return the dotted names of the modules that a file imports.
 
-    With `run_time`, imports under `if TYPE_CHECKING:` are left out.
+    With `run_time`, lazy imports and those under `if TYPE_CHECKING:` are left out.
     """
     project_modules = modules()
     imported = set()
@@ -66,6 +66,7 @@ def imports(path, *, run_time=False):
         node
         for statement in tree.body
         if statement not in type_checking_blocks
+        if not (run_time and getattr(statement, "is_lazy", False))
         for node in ast.walk(statement)
     ):
         if isinstance(node, ast.Import):

@@ -1,7 +1,5 @@
 """Helpers that run a scenario file as an operator would, and collect the results."""
 
-from __future__ import annotations
-
 import json
 import re
 from dataclasses import dataclass

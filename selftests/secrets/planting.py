@@ -1,7 +1,5 @@
 """Helpers that plant secrets wherever the suite could read one, and search for leaks."""
 
-from __future__ import annotations
-
 import base64
 import hashlib
 import json
@@ -10,14 +8,11 @@ import threading
 import urllib.parse
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING
+from pathlib import Path
 
 from rke2_acceptance.lab.model.pki import Pki
 from rke2_acceptance.lab.model.seed import Seed
 from selftests.session.suite import begin
-
-if TYPE_CHECKING:
-    from pathlib import Path
 
 TIMEOUT_SECONDS = 240
 NOISY_COMMANDS = (

@@ -1,7 +1,5 @@
 """A helper that runs the suite on a pseudo-terminal, like an interactive operator."""
 
-from __future__ import annotations
-
 import os
 import pty
 import select

@@ -29,7 +29,10 @@ def test_variables_named_like_a_secret_are_detected(name):
 @pytest.mark.parametrize("value", ["Zq81xw7k", "/Zq81xw7k+AbCdEf/0123456789"])
 def test_a_short_secret_and_one_that_starts_with_a_slash_are_redacted(value, monkeypatch):
     redactor = Redactor()
-    monkeypatch.setattr("rke2_acceptance.records.applylog.redaction.redact.REDACTOR", redactor)
+    for module in ("environment_secrets", "redact"):
+        monkeypatch.setattr(
+            f"rke2_acceptance.records.applylog.redaction.{module}.REDACTOR", redactor
+        )
     environment_secrets.register_environment_secrets({"DB_PASSWORD": value})
     assert redactor.redact_text(f"sent {value} twice") == f"sent {REDACTED_MARKER} twice"
 

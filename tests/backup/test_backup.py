@@ -1,7 +1,5 @@
 """The verification of a backup, which runs only when selected: `pytest -m backup_verify`."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 import pytest

@@ -3,8 +3,6 @@
 The phase waits for phase D. Its gates run from top to bottom, in the order of the files' numbers.
 """
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 from rke2_acceptance.api import (

@@ -1,7 +1,5 @@
 """Phase D2, full validation: the gates that run temporary pods (runbook, D2)."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import TYPE_CHECKING
 

@@ -1,7 +1,5 @@
 """Phase D2, full validation: Cilium and Hubble (runbook, "D2 full Cilium acceptance")."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 from rke2_acceptance.api import gate, require_no_findings

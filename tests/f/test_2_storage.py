@@ -1,7 +1,6 @@
 """Phase F2, the CSI driver: encryption gate and installation (runbook, F2)."""
 
-from __future__ import annotations
-
+from collections.abc import Mapping, Sequence
 from typing import TYPE_CHECKING, Any
 
 from rke2_acceptance.api import (
@@ -62,8 +61,6 @@ from ..retries import check_softly, retry, soft_checks, softly, wait_policy, wat
 from ..sentences import describe_encryption
 
 if TYPE_CHECKING:
-    from collections.abc import Mapping, Sequence
-
     from kubernetes.client import ApiClient
 
     from rke2_acceptance.api import Cluster, Node, Wait

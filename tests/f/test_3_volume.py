@@ -1,7 +1,5 @@
 """Phase F2, the CSI driver: the lifecycle of one volume (runbook, F2, PVC acceptance)."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 from rke2_acceptance.api import gate, require_no_findings

@@ -4,8 +4,7 @@ The phase waits for phase C. Its gates run from top to bottom, with `-m destruct
 only in that run, and so does a gate that you add among them, such as `P3.offsite`.
 """
 
-from __future__ import annotations
-
+from collections.abc import Mapping
 from functools import partial
 from typing import TYPE_CHECKING
 
@@ -35,8 +34,6 @@ from ..retries import check_softly, soft_checks
 from ..sentences import describe_voters
 
 if TYPE_CHECKING:
-    from collections.abc import Mapping
-
     from rke2_acceptance.api import AvailabilityMonitor, Cluster, DrillContext, Wait
     from rke2_acceptance.components.etcd.etcd import Etcd
     from rke2_acceptance.components.nodes.api import Api

@@ -4,8 +4,6 @@
 call them too.
 """
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 from rke2_acceptance.api import check

@@ -1,7 +1,5 @@
 """The test of the pod network, which runs only when selected: `pytest -m network`."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 import pytest

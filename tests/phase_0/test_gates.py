@@ -1,7 +1,5 @@
 """Phase 0, preconditions (runbook, "0. Preconditions")."""
 
-from __future__ import annotations
-
 import secrets
 from dataclasses import replace
 from typing import TYPE_CHECKING

@@ -1,7 +1,5 @@
 """The check of machines before their first start. It runs only with `pytest -m preflight`."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 import pytest

@@ -1,7 +1,5 @@
 """The gates of `restore after`. They can be repeated."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 import pytest

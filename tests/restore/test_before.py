@@ -1,7 +1,5 @@
 """The gates of `restore before`, which include what the runbook's P1 to P4 require."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 import pytest

@@ -1,7 +1,5 @@
 """The gate of `restore next`. `rke2_acceptance/operations/restore/decision.py` has its rules."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 import pytest

@@ -1,7 +1,5 @@
 """The gate of `restore status`, which puts the state of the servers into the log."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 import pytest

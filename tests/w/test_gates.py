@@ -3,8 +3,6 @@
 The phase waits for phase D2. Its gates run from top to bottom.
 """
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 import pytest

@@ -1,14 +1,10 @@
 """A database on its own busy mount, beside a killall that would delete it."""
 
-from __future__ import annotations
-
 import re
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from machines.pods.restore.workload import DATABASE_DIR
-
-if TYPE_CHECKING:
-    from machines.container import Container
+lazy from machines.container import Container
 
 _NEW_KILLALL_PATH: Final = "/usr/local/lib/machines-lab/rke2-killall.sh"
 _KILLALL_PATH: Final = "/usr/local/bin/rke2-killall.sh"

@@ -1,19 +1,15 @@
 """Checks that the platform's restart never takes both replicas of CoreDNS down together."""
 
-from __future__ import annotations
-
 import json
+from collections.abc import Iterator
 from contextlib import contextmanager
 from datetime import UTC, datetime
 from functools import partial
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
 from machines import cluster, topology, workers
 from machines.pods.restore import power_cut, workload
 from machines.suite import UnexpectedResultError
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
 
 _NAMESPACE_OPTION: Final = "--namespace=kube-system"
 _DEPLOYMENT: Final = "deployment/rke2-coredns-rke2-coredns"

@@ -1,9 +1,9 @@
 """Replaces the two servers that have lost power with empty machines, as an administrator would."""
 
-from __future__ import annotations
-
 import shutil
-from typing import TYPE_CHECKING, Final
+from collections.abc import Sequence
+from pathlib import Path
+from typing import Final
 
 from machines import cluster, dirs, lab, provisioning, render, ssh_keys, tarballs, topology
 from machines.build import build_layers
@@ -11,10 +11,6 @@ from machines.container import Container
 from machines.pki import CertificateAuthority, CertificatePair, ClusterPki
 from machines.pods.restore import power_cut
 from machines.pods.restore.power_cut import FIRST_SERVER, SURVIVOR
-
-if TYPE_CHECKING:
-    from collections.abc import Sequence
-    from pathlib import Path
 
 NEW_SERVERS: Final = (FIRST_SERVER, Container(topology.SPARE_SERVER))
 """The first has the name and the address of a lost server, and the second has new ones."""

@@ -1,10 +1,10 @@
 """The `keep-data` stages: two servers lose power, and the cluster keeps the third one's data."""
 
-from __future__ import annotations
-
 import time
+from collections.abc import Callable
 from functools import partial
-from typing import TYPE_CHECKING, Final
+from pathlib import Path
+from typing import Final
 
 from machines import cluster
 from machines.console import print_line
@@ -13,13 +13,8 @@ from machines.pods.restore.operator import REFUSED_STATUS, RESET_TITLE, create_o
 from machines.pods.restore.power_cut import SURVIVOR
 from machines.steps import run_until_failure
 from machines.suite import UnexpectedResultError, require_texts
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-    from pathlib import Path
-
-    from machines.pods.restore.operator import Operator
-    from machines.steps import Step
+lazy from machines.pods.restore.operator import Operator
+lazy from machines.steps import Step
 
 _LATE_WRITES: Final = 20
 

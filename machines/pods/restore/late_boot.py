@@ -1,8 +1,7 @@
 """The `restore-late-boot` stage: two servers boot with data that is far ahead of the snapshot."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, Final
+from pathlib import Path
+from typing import Final
 
 from machines import cluster, tarballs, topology, workers
 from machines.console import print_line
@@ -11,12 +10,8 @@ from machines.pods.restore.operator import AUTHORIZE_OPTION, create_operator
 from machines.pods.restore.power_cut import SURVIVOR
 from machines.steps import run_until_failure
 from machines.suite import UnexpectedResultError
-
-if TYPE_CHECKING:
-    from pathlib import Path
-
-    from machines.pods.restore.operator import Operator
-    from machines.steps import Step
+lazy from machines.pods.restore.operator import Operator
+lazy from machines.steps import Step
 
 _PREFIX: Final = "restore-late-boot: "
 

@@ -1,8 +1,7 @@
 """The `restore` stage: one server is off, one is wiped, and there is one login to the third."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, Final
+from pathlib import Path
+from typing import Final
 
 from machines import cluster, dirs, health, topology, workstation
 from machines.build import build_layers
@@ -13,12 +12,8 @@ from machines.pods.restore.operator import AUTHORIZE_OPTION, RESET_TITLE, create
 from machines.steps import run_until_failure
 from machines.suite import UnexpectedResultError, require_texts
 from machines.upgrade_playbook import Workstation
-
-if TYPE_CHECKING:
-    from pathlib import Path
-
-    from machines.pods.restore.operator import Operator
-    from machines.steps import Step
+lazy from machines.pods.restore.operator import Operator
+lazy from machines.steps import Step
 
 # Without its data, the first server would found a new cluster. The second has the setting `server`,
 # with which RKE2 refuses a reset.

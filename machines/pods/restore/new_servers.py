@@ -1,11 +1,10 @@
 """The `restore-new-servers` stage: lost servers run before the reset, and are replaced after it."""
 
-from __future__ import annotations
-
 import json
 import re
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Final
+from pathlib import Path
+from typing import Final
 
 from machines import cluster, health, lab, topology
 from machines.errors import LabError
@@ -19,12 +18,8 @@ from machines.pods.restore.operator import (
 from machines.pods.restore.power_cut import FIRST_SERVER, SURVIVOR
 from machines.steps import run_until_failure
 from machines.suite import UnexpectedResultError, require_texts
-
-if TYPE_CHECKING:
-    from pathlib import Path
-
-    from machines.pods.restore.operator import Operator
-    from machines.steps import Step
+lazy from machines.pods.restore.operator import Operator
+lazy from machines.steps import Step
 
 _UPGRADE_CONTROLLER: Final = ("--namespace=system-upgrade", "deployment/system-upgrade-controller")
 _PREFIX: Final = "restore-new-servers: "

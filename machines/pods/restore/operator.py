@@ -1,28 +1,23 @@
 """An operator who is not root, has no inventory, and runs the commands that the suite prints."""
 
-from __future__ import annotations
-
 import os
 import re
 import shlex
 import shutil
 import time
+from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Final
+from pathlib import Path
+from typing import Final
 
 from machines import dirs
 from machines.commands import format_tail
 from machines.operator_login import SERVER_ALIAS, UNPRIVILEGED_USER_ID, create_operator_login
 from machines.suite import UnexpectedResultError, require_texts
 from machines.tarballs import scale_timeout
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
-    from pathlib import Path
-
-    from machines.operator_login import OperatorLogin
-    from machines.topology import Machine
+lazy from machines.operator_login import OperatorLogin
+lazy from machines.topology import Machine
 
 AUTHORIZE_OPTION: Final = "--authorize=Machines Lab"
 RESET_TITLE: Final = "Reset etcd"

@@ -1,10 +1,9 @@
 """The `restore-overwrite` stage: the old servers overwrite a second restore on the same server."""
 
-from __future__ import annotations
-
 import re
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Final
+from pathlib import Path
+from typing import Final
 
 from machines import cluster, workers
 from machines.errors import LabError
@@ -13,12 +12,8 @@ from machines.pods.restore.operator import AUTHORIZE_OPTION, create_operator
 from machines.pods.restore.power_cut import FIRST_SERVER, SURVIVOR
 from machines.steps import run_until_failure
 from machines.suite import UnexpectedResultError, require_texts
-
-if TYPE_CHECKING:
-    from pathlib import Path
-
-    from machines.pods.restore.operator import Operator
-    from machines.steps import Step
+lazy from machines.pods.restore.operator import Operator
+lazy from machines.steps import Step
 
 _PREFIX: Final = "restore-overwrite: "
 _WRITES: Final = 3

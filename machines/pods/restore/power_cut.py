@@ -1,12 +1,11 @@
 """The steps of a power cut: two servers go off, and boot with their old data during a restore."""
 
-from __future__ import annotations
-
 import json
 import re
+from collections.abc import Collection, Mapping
 from concurrent.futures import ThreadPoolExecutor
 from datetime import UTC, datetime
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
 from machines import cluster, tarballs, topology, workers
 from machines.build import build_layers
@@ -16,11 +15,7 @@ from machines.pods.cluster import list_objects
 from machines.pods.restore import workload
 from machines.pods.restore.operator import AUTHORIZE_OPTION, RESET_TITLE
 from machines.suite import UnexpectedResultError, require_texts
-
-if TYPE_CHECKING:
-    from collections.abc import Collection, Mapping
-
-    from machines.pods.restore.operator import Operator
+lazy from machines.pods.restore.operator import Operator
 
 # The first server has the highest priority for the VIP, so it takes the agents back when it boots.
 SURVIVOR: Final = Container(topology.CONTROL_PLANES[1])

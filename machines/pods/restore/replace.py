@@ -1,9 +1,8 @@
 """The `restore-replace` stage: a restore is abandoned, and a reboot interrupts the next one."""
 
-from __future__ import annotations
-
 import re
-from typing import TYPE_CHECKING, Final
+from pathlib import Path
+from typing import Final
 
 from machines import cluster, lab, topology
 from machines.build import build_layers
@@ -13,12 +12,8 @@ from machines.pods.restore import workload
 from machines.pods.restore.operator import AUTHORIZE_OPTION, RESET_TITLE, create_operator
 from machines.steps import run_until_failure
 from machines.suite import UnexpectedResultError, require_texts
-
-if TYPE_CHECKING:
-    from pathlib import Path
-
-    from machines.pods.restore.operator import Operator
-    from machines.steps import Step
+lazy from machines.pods.restore.operator import Operator
+lazy from machines.steps import Step
 
 _SERVER: Final = Container(topology.CONTROL_PLANES[0])
 _BEFORE: Final = (

@@ -1,9 +1,8 @@
 """The `rollback` stage: six upgraded nodes without Internet access go back to the old version."""
 
-from __future__ import annotations
-
 import tarfile
-from typing import TYPE_CHECKING, Final
+from pathlib import Path
+from typing import Final
 
 from machines import cluster, lab, layer, releases, topology, workers
 from machines.container import Container
@@ -12,12 +11,8 @@ from machines.pods.restore import database_mount, workload
 from machines.pods.restore.operator import AUTHORIZE_OPTION, create_operator
 from machines.steps import run_until_failure
 from machines.suite import require_texts
-
-if TYPE_CHECKING:
-    from pathlib import Path
-
-    from machines.pods.restore.operator import Operator
-    from machines.steps import Step
+lazy from machines.pods.restore.operator import Operator
+lazy from machines.steps import Step
 
 _SERVER: Final = Container(topology.CONTROL_PLANES[0])
 _BEFORE: Final = (

@@ -5,12 +5,11 @@ busy mount, beside the old killall. On another server, the unit is already dead 
 etcd. A webhook refuses the write that a rebuilt agent needs.
 """
 
-from __future__ import annotations
-
 import secrets
 from contextlib import ExitStack
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Final
+from pathlib import Path
+from typing import Final
 
 from machines import cluster, planted_secrets, topology, workers
 from machines.container import Container
@@ -20,12 +19,8 @@ from machines.pods.restore import database_mount, workload
 from machines.pods.restore.operator import AUTHORIZE_OPTION, RESET_TITLE, create_operator
 from machines.steps import run_until_failure
 from machines.suite import UnexpectedResultError, require_texts
-
-if TYPE_CHECKING:
-    from pathlib import Path
-
-    from machines.pods.restore.operator import Operator
-    from machines.steps import Step
+lazy from machines.pods.restore.operator import Operator
+lazy from machines.steps import Step
 
 _SERVER: Final = Container(topology.CONTROL_PLANES[0])
 _TENANT_SERVER: Final = Container(topology.CONTROL_PLANES[2])

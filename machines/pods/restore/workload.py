@@ -1,28 +1,23 @@
 """Loses data after a snapshot, and checks without the suite what a restore did to the workloads."""
 
-from __future__ import annotations
-
 import json
 import threading
 import time
+from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from functools import partial
 from itertools import cycle
 from pathlib import Path
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from machines import cluster, lab, topology, workers
 from machines.console import print_line
 from machines.container import Container
 from machines.pods.cluster import WORKLOAD_NAMESPACE, list_objects
 from machines.suite import UnexpectedResultError, require_texts
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator
-
-    from machines.pods.restore.operator import Operator
-    from machines.topology import Machine
+lazy from machines.pods.restore.operator import Operator
+lazy from machines.topology import Machine
 
 DATABASE_DIR: Final = f"{cluster.DATA_DIR}/server/db"
 RUNC_COMMAND: Final = f"{cluster.DATA_DIR}/bin/runc --root=/run/containerd/runc/k8s.io"

@@ -1,16 +1,11 @@
 """Formats the commands with which an operator corrects an inventory file."""
 
-from __future__ import annotations
-
 import json
 import re
 import shlex
-from typing import TYPE_CHECKING
+from pathlib import Path
 
 from rke2_acceptance.common.workstation.yaml_loader import YAML_ERRORS, load_yaml
-
-if TYPE_CHECKING:
-    from pathlib import Path
 
 
 def format_machine_id_removal(path: Path, name: str) -> str:

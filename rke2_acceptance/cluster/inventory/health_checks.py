@@ -6,18 +6,13 @@ decorator could therefore replace only the tables of the registry. A check's fun
 several modules, so their order would then follow the order of imports.
 """
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, Final, NamedTuple
+from collections.abc import Iterable
+from typing import Final, NamedTuple
 
 from rke2_acceptance.cluster.inventory.access import MISSING_ACCESS, Access, Reason, ReasonCode
 from rke2_acceptance.cluster.inventory.parts import Part
 from rke2_acceptance.common.findings.catalog import list_codes
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable
-
-    from rke2_acceptance.cluster.inventory.cluster import Cluster
+lazy from rke2_acceptance.cluster.inventory.cluster import Cluster
 
 
 class Check(NamedTuple):

@@ -1,14 +1,10 @@
 """The bounds of limits, above all that an undo timer must outlast the fault of its drill."""
 
-from __future__ import annotations
-
+from collections.abc import Iterator, Mapping
 from dataclasses import replace
-from typing import TYPE_CHECKING, Any, Final, NamedTuple
+from typing import Any, Final, NamedTuple
 
 from rke2_acceptance.cluster.inventory.limits import Limits
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator, Mapping
 
 
 class _FaultDuration(NamedTuple):

@@ -5,8 +5,6 @@ each of them. The prefix "Suite" marks a default that comes from neither the run
 handbook. `docs/limits.md` is generated from the first paragraph of each docstring.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass, fields
 from typing import Self
 

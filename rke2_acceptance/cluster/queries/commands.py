@@ -1,13 +1,7 @@
 """Paths and command prefixes on a server (handbook 3.1, 3.2) and on the admin host."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
-
 from rke2_acceptance.cluster.inventory.parts import Part
-
-if TYPE_CHECKING:
-    from rke2_acceptance.cluster.inventory.cluster import Cluster
+lazy from rke2_acceptance.cluster.inventory.cluster import Cluster
 
 _KUBECTL = "/var/lib/rancher/rke2/bin/kubectl --kubeconfig /etc/rancher/rke2/rke2.yaml"
 KUBECTL = f"sudo -n {_KUBECTL}"

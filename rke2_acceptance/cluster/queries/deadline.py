@@ -1,14 +1,9 @@
 """A deadline that several waits can share, and a stopwatch for results."""
 
-from __future__ import annotations
-
 import time
+from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from datetime import UTC, datetime
-from typing import TYPE_CHECKING
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator
 
 type Clock = Callable[[], float]
 

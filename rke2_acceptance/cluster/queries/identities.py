@@ -4,15 +4,11 @@ A finding needs one if its message summarizes several faults, or has an age or a
 timestamps, pods' addresses and the suffix in `pod NAME` are masked when the finding is logged.
 """
 
-from __future__ import annotations
+from collections.abc import Iterable
+from typing import Final
 
-from typing import TYPE_CHECKING, Final
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable
-
-    from rke2_acceptance.cluster.queries.findings import Finding
-    from rke2_acceptance.cluster.queries.kube.pods import Pod
+lazy from rke2_acceptance.cluster.queries.findings import Finding
+lazy from rke2_acceptance.cluster.queries.kube.pods import Pod
 
 # A container alternates between each of these reasons and its back-off.
 _BACK_OFF_REASONS: Final = {

@@ -3,21 +3,17 @@
 The `description` argument of each accessor names the value in the error message.
 """
 
-from __future__ import annotations
-
 import json
 import re
+from collections.abc import Callable
 from contextlib import suppress
 from datetime import datetime
 from ipaddress import IPv4Address, IPv4Network, ip_address
-from typing import TYPE_CHECKING, Annotated, Any
+from typing import Annotated, Any
 
 from msgspec import Meta, Struct, ValidationError, convert
 
 from rke2_acceptance.cluster.queries.results import ParseError
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
 
 JsonObject = dict[str, Any]
 

@@ -1,7 +1,5 @@
 """A parser for log lines in the formats of RKE2, etcd, Kubernetes and the Go runtime."""
 
-from __future__ import annotations
-
 import json
 import re
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """The Prometheus metrics of one process, such as etcd, a kubelet or an API server."""
 
-from __future__ import annotations
-
 import math
 import re
 from dataclasses import dataclass

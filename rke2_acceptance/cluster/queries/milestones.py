@@ -3,8 +3,6 @@
 The values are stored in apply logs and compared when a log is read, so they must not change.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 LOCKING: Final = "take the lock"

@@ -5,11 +5,10 @@ that has not been sent. The missing requests are then sent in one round, and the
 any are run again. A check therefore never has to list its requests.
 """
 
-from __future__ import annotations
-
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import suppress
 from datetime import UTC, datetime
-from typing import TYPE_CHECKING, Final, NoReturn, Protocol, cast
+from typing import Final, NoReturn, Protocol, cast
 
 from rke2_acceptance.cluster.queries.requests import (
     Client,
@@ -18,11 +17,7 @@ from rke2_acceptance.cluster.queries.requests import (
     NoResponse,
     is_short_lived,
 )
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable, Mapping, Sequence
-
-    from rke2_acceptance.cluster.queries.requests import Request, Result
+lazy from rke2_acceptance.cluster.queries.requests import Request, Result
 
 type SpeculativeCheck = Callable[[Client], object]
 """A built-in, read-only check that uses this client and keeps nothing that it learns."""

@@ -1,14 +1,9 @@
 """Tells from the findings of repeated checks whether what they wait for is advancing."""
 
-from __future__ import annotations
-
+from collections.abc import Sequence
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING
 
 from rke2_acceptance.cluster.queries.findings import Finding
-
-if TYPE_CHECKING:
-    from collections.abc import Sequence
 
 
 @dataclass

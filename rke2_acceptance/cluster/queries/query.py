@@ -11,14 +11,11 @@ return value. The requests of one `yield` form a round and are sent concurrently
 round are part of the phase's batch and are listed by `--plan`.
 """
 
-from __future__ import annotations
-
 from abc import ABC, abstractmethod
-from collections.abc import Generator
+from collections.abc import Callable, Generator, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from typing import (
-    TYPE_CHECKING,
     Any,
     Concatenate,
     Self,
@@ -29,12 +26,8 @@ from typing import (
 from rke2_acceptance.cluster.queries.requests import HostCommand
 from rke2_acceptance.cluster.queries.results import Unknown
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
-
-    from rke2_acceptance.cluster.inventory.cluster import Cluster
-    from rke2_acceptance.cluster.queries.requests import Client, Request, Result
+lazy from rke2_acceptance.cluster.inventory.cluster import Cluster
+lazy from rke2_acceptance.cluster.queries.requests import Client, Request, Result
 
 type Query[T] = Generator[Any, Any, T]
 """The return type of a query: a generator that yields requests and returns a parsed `T`."""

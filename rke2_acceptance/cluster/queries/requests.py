@@ -4,12 +4,12 @@ A request contains its host and the literal command. A plan can therefore be pri
 contacting anything, and two gates that send the same request share one result.
 """
 
-from __future__ import annotations
-
 import re
 import shlex
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Final, Protocol, Self
+from datetime import datetime
+from typing import Final, Protocol, Self
 
 from rke2_acceptance.cluster.queries.findings import Diagnose, Finding
 from rke2_acceptance.cluster.queries.user_code import (
@@ -18,11 +18,6 @@ from rke2_acceptance.cluster.queries.user_code import (
     omit_arguments,
 )
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Mapping, Sequence
-    from datetime import datetime
-
 
 SEE_EVIDENCE: Final = Diagnose("the report has the whole command")
 SEE_CONSOLE: Final = Diagnose("re-run with -vv to see the whole command and its output")

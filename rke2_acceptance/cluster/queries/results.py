@@ -4,13 +4,12 @@ Free-form fields of Kubernetes objects are withheld from evidence. Users can put
 so redaction cannot recognize the secrets in them.
 """
 
-from __future__ import annotations
-
 import json
 import re
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass
-from datetime import timedelta
-from typing import TYPE_CHECKING, Any, Final
+from datetime import datetime, timedelta
+from typing import Any, Final
 
 from rke2_acceptance.cluster.queries.commands import KUBECTL
 from rke2_acceptance.cluster.queries.finding_codes import FindingCode
@@ -30,12 +29,7 @@ from rke2_acceptance.common.findings.repairs import Effect
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.common.messages.quotes import mask_quote
 from rke2_acceptance.common.messages.text import elide_error, redact_start, sanitize
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Sequence
-    from datetime import datetime
-
-    from rke2_acceptance.cluster.queries.requests import Request, Result
+lazy from rke2_acceptance.cluster.queries.requests import Request, Result
 
 WITHHELD_MARKER: Final = "[not kept]"
 _WITHHELD_KEYS: Final = frozenset(

@@ -1,17 +1,12 @@
 """The names that mean a secret, and helpers for parsers whose input contains secrets."""
 
-from __future__ import annotations
-
 import re
+from collections.abc import Callable, Iterator
 from functools import wraps
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from rke2_acceptance.cluster.queries.results import ParseError
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator
-
 
 SECRET_KEYWORDS: Final = (
     r"pass(?:word|wd|phrase|code)|auth[_-]?pass|pwd|secret|token|api[_-]?key|access[_-]?key"

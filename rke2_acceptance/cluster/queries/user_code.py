@@ -1,17 +1,13 @@
 """Tells a user's test from the suite, which cannot know what such a test sends or reads."""
 
-from __future__ import annotations
-
 import inspect
 import re
 import shlex
+from collections.abc import Iterator
 from contextlib import contextmanager, suppress
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from rke2_acceptance.common.messages.random_words import hide_random_words
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
 
 _PACKAGE: Final = __name__.partition(".")[0]
 _RELAYS: Final = frozenset({"Observer.command_on", "ExecTarget.build_request"})

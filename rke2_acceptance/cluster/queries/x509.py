@@ -5,19 +5,15 @@ with the serial number 0, which RKE2's CAs can have, and importing it takes abou
 validates each certificate's structure, so this module only has to locate the fields.
 """
 
-from __future__ import annotations
-
 import base64
 import hashlib
 import re
 import ssl
+from collections.abc import Iterator
 from datetime import UTC, datetime
 from functools import lru_cache
 from ipaddress import ip_address
-from typing import TYPE_CHECKING, Final, NamedTuple
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
+from typing import Final, NamedTuple
 
 _PEM_HEADER: Final = "-----BEGIN CERTIFICATE-----"
 _PEM_BLOCK: Final = re.compile(rf"{_PEM_HEADER}([^-]*)-----END CERTIFICATE-----")

@@ -7,19 +7,14 @@ If the inventory states a node's paths, `adapt_request` applies them. Otherwise 
 defaults, while health and rolls use a `PathLookupClient`, which reads them from the node.
 """
 
-from __future__ import annotations
-
 import re
 from dataclasses import replace
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from rke2_acceptance.cluster.inventory.access import Rke2Paths
 from rke2_acceptance.cluster.queries.requests import WORKSTATION, HostCommand
-
-if TYPE_CHECKING:
-    from rke2_acceptance.cluster.inventory.cluster import Cluster
-    from rke2_acceptance.cluster.queries.requests import Request
-
+lazy from rke2_acceptance.cluster.inventory.cluster import Cluster
+lazy from rke2_acceptance.cluster.queries.requests import Request
 
 _DEFAULTS: Final = Rke2Paths()
 DATA_DIR: Final = _DEFAULTS.data_dir

@@ -1,21 +1,21 @@
 """The `kubernetes` package's `ApiClient`, connected through the suite's own client."""
 
-from __future__ import annotations
-
 import base64
 import io
 import json
 import re
+from collections.abc import Callable, Mapping
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from http import HTTPStatus
 from http.client import responses
-from typing import TYPE_CHECKING, Any, Final, NoReturn, cast
+from typing import Any, Final, NoReturn, cast
 from urllib.parse import parse_qs, unquote, urlsplit
 
 from kubernetes.client import ApiClient, Configuration
 from kubernetes.client.exceptions import NotFoundException
 from urllib3 import HTTPHeaderDict, HTTPResponse
+lazy from urllib3 import Timeout
 
 from rke2_acceptance.cluster.inventory.limits import Seconds, format_timeout
 from rke2_acceptance.cluster.inventory.parts import Part
@@ -39,14 +39,8 @@ from rke2_acceptance.cluster.transport.gate_reader import validate_api_response
 from rke2_acceptance.cluster.transport.kube import bastion_kubeconfig
 from rke2_acceptance.cluster.transport.kubeconfig_client import ONLY_A_KUBECONFIG, KubeconfigClient
 from rke2_acceptance.common.findings.verdicts import CheckFailedError, InconclusiveError
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Mapping
-
-    from urllib3 import Timeout
-
-    from rke2_acceptance.cluster.transport.gate_reader import GateReader, GetGateReader
-    from rke2_acceptance.cluster.transport.remote_client import RemoteClient
+lazy from rke2_acceptance.cluster.transport.gate_reader import GateReader, GetGateReader
+lazy from rke2_acceptance.cluster.transport.remote_client import RemoteClient
 
 _API_PREFIX_PATTERN: Final = r"/(?:api/v1|apis/[^/]+/[^/]+)"
 # These subresources run or reach something, whatever the method, and ignore dryRun. Dot segments

@@ -1,7 +1,5 @@
 """Describes a file copy and builds its commands, both for running it and for `--plan`."""
 
-from __future__ import annotations
-
 import re
 import shlex
 from dataclasses import dataclass

@@ -1,8 +1,7 @@
 """Exceptions that say why a host could not be queried, and remote text for their messages."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, Any
+from collections.abc import Iterable
+from typing import Any
 
 from rke2_acceptance.cluster.queries.findings import NO_HINT, Finding, Fix, Hint
 from rke2_acceptance.cluster.queries.requests import get_shown_command
@@ -11,11 +10,7 @@ from rke2_acceptance.common.findings.repairs import Effect
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.common.messages.quotes import mask_quote
 from rke2_acceptance.common.messages.text import join_lines, sanitize
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable
-
-    from rke2_acceptance.cluster.queries.requests import HostCommand
+lazy from rke2_acceptance.cluster.queries.requests import HostCommand
 
 _DEFAULT_MAX_LENGTH = 200
 

@@ -8,13 +8,12 @@ A file name does not identify the content, because RKE2 gives the same name to t
 in the same second. Existing data is therefore reused only if both hosts compute the same digest.
 """
 
-from __future__ import annotations
-
 import re
 import time
+from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from rke2_acceptance.cluster.queries.deadline import Deadline
 from rke2_acceptance.cluster.queries.findings import Diagnose, Finding, Fix
@@ -30,15 +29,10 @@ from rke2_acceptance.cluster.transport.errors import (
 )
 from rke2_acceptance.cluster.transport.ssh.channel import CommandExecution
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator
-
-    from rke2_acceptance.cluster.queries.requests import CommandResult, HostCommand
-    from rke2_acceptance.cluster.transport.copy_plan import FileCopy
-    from rke2_acceptance.cluster.transport.ssh.bastion import BastionTransport
-    from rke2_acceptance.cluster.transport.ssh.channel import Channel
-
+lazy from rke2_acceptance.cluster.queries.requests import CommandResult, HostCommand
+lazy from rke2_acceptance.cluster.transport.copy_plan import FileCopy
+lazy from rke2_acceptance.cluster.transport.ssh.bastion import BastionTransport
+lazy from rke2_acceptance.cluster.transport.ssh.channel import Channel
 
 _PROGRESS_INTERVAL_SECONDS: Final = 0.2
 _STAT_PATTERN = re.compile(r"(?:regular file|regular empty file) (?P<size>\d{1,18}) \d{1,12}\n?")

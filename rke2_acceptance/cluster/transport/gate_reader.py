@@ -1,21 +1,16 @@
 """Sends what a gate reads through `host` and `kube`, and shares the results within its phase."""
 
-from __future__ import annotations
-
+from collections.abc import Callable, Sequence
 from datetime import UTC, datetime, timedelta
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from rke2_acceptance.cluster.queries.kube.model import Object, parse_object, parse_unique_list
 from rke2_acceptance.cluster.queries.kube.namespaces import NamespaceObject
 from rke2_acceptance.cluster.queries.kube.nodes import RegisteredNode
 from rke2_acceptance.cluster.queries.kube.pod_model import PodObject
 from rke2_acceptance.cluster.queries.kube.storage import StorageClass
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Sequence
-
-    from rke2_acceptance.cluster.queries.requests import HostCommand, Request, Result
-    from rke2_acceptance.cluster.transport.remote_client import RemoteClient
+lazy from rke2_acceptance.cluster.queries.requests import HostCommand, Request, Result
+lazy from rke2_acceptance.cluster.transport.remote_client import RemoteClient
 
 type GetGateReader = Callable[[], GateReader | None]
 """Returns the reader of the running gate, or None in a custom check."""

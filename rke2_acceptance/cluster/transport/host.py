@@ -1,9 +1,9 @@
 """testinfra's `Host` and its modules, changed so that a failed query never reads as a "no"."""
 
-from __future__ import annotations
-
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from contextlib import AbstractContextManager
 from functools import wraps
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
 from testinfra.backend import parse_hostspec
 from testinfra.host import Host
@@ -11,6 +11,7 @@ from testinfra.modules.file import GNUFile
 from testinfra.modules.process import PosixProcess
 from testinfra.modules.service import SystemdService
 from testinfra.modules.socket import LinuxSocketSS
+lazy from testinfra.backend.base import CommandResult
 
 from rke2_acceptance.cluster.queries.findings import NO_HINT, Finding, Fix
 from rke2_acceptance.cluster.queries.host.files import read_file_stat
@@ -25,15 +26,8 @@ from rke2_acceptance.cluster.transport.errors import (
 )
 from rke2_acceptance.cluster.transport.hostspecs import HostResolver, HostTarget, UnknownHostError
 from rke2_acceptance.common.findings.verdicts import CheckFailedError, InconclusiveError
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable, Iterator, Sequence
-    from contextlib import AbstractContextManager
-
-    from testinfra.backend.base import CommandResult
-
-    from rke2_acceptance.cluster.transport.gate_reader import GetGateReader
-    from rke2_acceptance.cluster.transport.remote_client import RemoteClient
+lazy from rke2_acceptance.cluster.transport.gate_reader import GetGateReader
+lazy from rke2_acceptance.cluster.transport.remote_client import RemoteClient
 
 # For each module: the property that says whether the object exists, and the members that need it.
 _MEMBERS_REQUIRING_EXISTENCE: Final = {

@@ -1,13 +1,12 @@
 """Maps testinfra's host specifications, such as `ssh://root@cp01`, to hosts of the inventory."""
 
-from __future__ import annotations
-
 import os
 import shutil
+from collections.abc import Mapping
 from dataclasses import dataclass, replace
 from fnmatch import fnmatchcase
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
 from testinfra.backend import parse_hostspec
 from testinfra.backend.base import BaseBackend
@@ -18,11 +17,7 @@ from rke2_acceptance.cluster.inventory.names import expand_host_name
 from rke2_acceptance.cluster.transport.errors import to_printable_line
 from rke2_acceptance.cluster.transport.routes import list_logins
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
-
-if TYPE_CHECKING:
-    from collections.abc import Mapping
-
-    from rke2_acceptance.cluster.inventory.cluster import Cluster
+lazy from rke2_acceptance.cluster.inventory.cluster import Cluster
 
 MOLECULE_INVENTORY_VARIABLE: Final = "MOLECULE_INVENTORY_FILE"
 _SSH_CONNECTIONS: Final = ("ssh", "safe-ssh", "paramiko")

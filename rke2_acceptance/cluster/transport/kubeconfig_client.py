@@ -1,8 +1,7 @@
 """The client of a run that has only the user's kubeconfig, and no SSH."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, Final
+from collections.abc import Callable, Sequence
+from typing import Final
 
 from rke2_acceptance.cluster.queries.deadline import Stopwatch
 from rke2_acceptance.cluster.queries.findings import Finding, Fix
@@ -11,14 +10,10 @@ from rke2_acceptance.cluster.transport.errors import TransportError, do_nothing
 from rke2_acceptance.cluster.transport.kube.direct_transport import DirectKubeTransport
 from rke2_acceptance.cluster.transport.remote_client import RemoteClient
 from rke2_acceptance.cluster.transport.ssh.bastion import BastionTransport
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Sequence
-
-    from rke2_acceptance.cluster.inventory.cluster import Cluster
-    from rke2_acceptance.cluster.queries.requests import HostCommand, Request, Result
-    from rke2_acceptance.cluster.transport.kube.user_kubeconfig import UserKubeconfig
-    from rke2_acceptance.cluster.transport.ssh.runner import HostRunner
+lazy from rke2_acceptance.cluster.inventory.cluster import Cluster
+lazy from rke2_acceptance.cluster.queries.requests import HostCommand, Request, Result
+lazy from rke2_acceptance.cluster.transport.kube.user_kubeconfig import UserKubeconfig
+lazy from rke2_acceptance.cluster.transport.ssh.runner import HostRunner
 
 ONLY_A_KUBECONFIG: Final = Finding(
     "not sent: this run has only a kubeconfig, and only reads from the Kubernetes API",

@@ -1,15 +1,16 @@
 """The client that sends requests to real hosts in parallel, with short commands in bundles."""
 
-from __future__ import annotations
-
 import contextlib
 import queue
 import re
+import ssl
 import threading
 from collections import deque
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from dataclasses import replace
+from datetime import datetime
 from itertools import zip_longest
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from rke2_acceptance.cluster.inventory.limits import format_timeout
 from rke2_acceptance.cluster.queries.deadline import Deadline, Stopwatch
@@ -54,14 +55,8 @@ from rke2_acceptance.cluster.transport.ssh.sudo import uses_sudo
 from rke2_acceptance.cluster.transport.streaming import stream_command, wait_for_queue_item
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.common.messages.text import format_first_names, format_omitted
-
-if TYPE_CHECKING:
-    import ssl
-    from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
-    from datetime import datetime
-
-    from rke2_acceptance.cluster.inventory.cluster import Cluster
-    from rke2_acceptance.cluster.transport.ssh.bastion import BastionTransport
+lazy from rke2_acceptance.cluster.inventory.cluster import Cluster
+lazy from rke2_acceptance.cluster.transport.ssh.bastion import BastionTransport
 
 _EXIT_STATUS_PATTERN: Final = re.compile(EXIT_STATUS_MARKER.encode() + rb"(\d{1,3})\n")
 

@@ -1,15 +1,10 @@
 """Works out from the inventory alone how each host and the API are reached. It contacts nothing."""
 
-from __future__ import annotations
-
 from dataclasses import replace
-from typing import TYPE_CHECKING
 
 from rke2_acceptance.cluster.inventory.access import Endpoint, Login
 from rke2_acceptance.cluster.inventory.parts import Part
-
-if TYPE_CHECKING:
-    from rke2_acceptance.cluster.inventory.cluster import Cluster, Node
+lazy from rke2_acceptance.cluster.inventory.cluster import Cluster, Node
 
 
 def list_logins(cluster: Cluster) -> dict[str, Login]:

@@ -5,23 +5,17 @@ and its next write fails when the connection is lost. The command line should al
 timeout.
 """
 
-from __future__ import annotations
-
 import contextlib
 import queue
 import threading
-from typing import TYPE_CHECKING, Final
+from collections.abc import Callable
+from typing import Final
 
 from rke2_acceptance.cluster.queries.deadline import WAIT_SLICE_SECONDS, Stopwatch
 from rke2_acceptance.cluster.queries.requests import NoResponse
 from rke2_acceptance.cluster.transport.errors import TransportError, build_error_finding, do_nothing
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    from rke2_acceptance.cluster.queries.requests import HostCommand, Result
-    from rke2_acceptance.cluster.transport.ssh.bastion import BastionTransport
-
+lazy from rke2_acceptance.cluster.queries.requests import HostCommand, Result
+lazy from rke2_acceptance.cluster.transport.ssh.bastion import BastionTransport
 
 _MAX_LINE_BYTES: Final = 64 * 1024
 

@@ -1,7 +1,5 @@
 """Runs commands on the workstation, where this process runs (runbook 0 item 9)."""
 
-from __future__ import annotations
-
 import os
 import signal
 import subprocess

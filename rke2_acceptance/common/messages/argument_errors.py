@@ -1,16 +1,12 @@
 """Turns argparse's complaints into one line that says what was probably meant."""
 
-from __future__ import annotations
-
 import argparse
 import re
-from typing import TYPE_CHECKING, Final, NoReturn
+from collections.abc import Collection
+from typing import Final, NoReturn
 
 from rke2_acceptance.common.messages.plain_values import is_plain_value
 from rke2_acceptance.common.messages.text import MAX_ARGUMENT_LENGTH, find_similar, sanitize
-
-if TYPE_CHECKING:
-    from collections.abc import Collection
 
 _INVALID_VALUE: Final = re.compile(
     r"(?P<problem>argument \S+: invalid [\w ]+): ['\"](?P<value>.*)['\"](?P<choices> \(choose .*|)"

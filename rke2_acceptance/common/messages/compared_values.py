@@ -1,7 +1,5 @@
 """Replaces the long strings that a test has compared with their lengths, as they may be secret."""
 
-from __future__ import annotations
-
 import ast
 import re
 from contextlib import suppress

@@ -4,15 +4,10 @@ The patterns are narrow on purpose. A value that stays only ends an acceptance t
 a value that is removed wrongly lets the acceptance cover another fault.
 """
 
-from __future__ import annotations
-
 import re
-from ipaddress import ip_address
-from typing import TYPE_CHECKING, Final
-
-if TYPE_CHECKING:
-    from collections.abc import Collection
-    from ipaddress import IPv4Network, IPv6Network
+from collections.abc import Collection
+from ipaddress import IPv4Network, IPv6Network, ip_address
+from typing import Final
 
 _UUID: Final = r"[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}"
 _GENERATED_VALUES: Final = (

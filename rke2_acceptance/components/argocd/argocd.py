@@ -1,8 +1,6 @@
 """Queries of Argo CD's pods and their clocks, its Applications and its target namespace."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, Final
+from typing import Final
 from urllib.parse import quote
 
 from rke2_acceptance.cluster.queries.findings import Diagnose, Finding, Findings, Fix
@@ -29,11 +27,9 @@ from rke2_acceptance.components.argocd.application import (
     parse_application,
 )
 from rke2_acceptance.components.argocd.cli import get_argocd_namespace
-
-if TYPE_CHECKING:
-    from rke2_acceptance.cluster.inventory.cluster import Cluster
-    from rke2_acceptance.cluster.queries.host.clocks import Skew
-    from rke2_acceptance.cluster.queries.kube.pods import Pod
+lazy from rke2_acceptance.cluster.inventory.cluster import Cluster
+lazy from rke2_acceptance.cluster.queries.host.clocks import Skew
+lazy from rke2_acceptance.cluster.queries.kube.pods import Pod
 
 ARGOCD_SERVER: Final = "argocd-server"
 APPLICATION_CONTROLLER: Final = "argocd-application-controller"

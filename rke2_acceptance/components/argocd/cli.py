@@ -5,14 +5,12 @@ version needs no login, but the other commands do. `--core` mode needs no login 
 results come from the CLI itself and not from the server.
 """
 
-from __future__ import annotations
-
 import json
 import re
 import shlex
 from contextlib import suppress
 from dataclasses import replace
-from typing import TYPE_CHECKING, Any, Final, NamedTuple
+from typing import Any, Final, NamedTuple
 from urllib.parse import urlsplit
 
 from msgspec import structs
@@ -55,10 +53,8 @@ from rke2_acceptance.components.argocd.errors import (
     find_known_error,
 )
 from rke2_acceptance.components.nodes.pins import format_pin_hint
-
-if TYPE_CHECKING:
-    from rke2_acceptance.cluster.inventory.cluster import Cluster
-    from rke2_acceptance.cluster.queries.requests import CommandResult, Result
+lazy from rke2_acceptance.cluster.inventory.cluster import Cluster
+lazy from rke2_acceptance.cluster.queries.requests import CommandResult, Result
 
 _ERROR_PREFIXES: Final = re.compile(
     r"rpc error: code = \w+ desc = |Unable to connect to repository: "

@@ -5,13 +5,12 @@ value and not the value itself, which lets the next run revert an edit that a ki
 behind.
 """
 
-from __future__ import annotations
-
 import hashlib
 import json
+from collections.abc import Mapping
 from contextlib import suppress
 from functools import partial
-from typing import TYPE_CHECKING, Any, ClassVar, Final
+from typing import Any, ClassVar, Final
 
 from msgspec import structs
 
@@ -29,11 +28,7 @@ from rke2_acceptance.cluster.queries.results import ParseError
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.drills.placeholders import make_placeholder
 from rke2_acceptance.drills.sandbox.manifests import describe_change_failure
-
-if TYPE_CHECKING:
-    from collections.abc import Mapping
-
-    from rke2_acceptance.drills.context import DrillContext
+lazy from rke2_acceptance.drills.context import DrillContext
 
 CONFIG_MAP_NAME: Final = "drift-check"
 EDIT_STEP: Final = "edit what Git manages"

@@ -5,17 +5,11 @@ Every heal is therefore assumed to be a full sync, which writes even an object t
 applies an empty field that the comparison drops, and passes through any new mutating webhook.
 """
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
+from collections.abc import Sequence
 
 from rke2_acceptance.cluster.queries.results import excerpt
-
-if TYPE_CHECKING:
-    from collections.abc import Sequence
-
-    from rke2_acceptance.cluster.queries.kube.argocd import ManagedResource, Operation
-    from rke2_acceptance.components.argocd.application import Application
+lazy from rke2_acceptance.cluster.queries.kube.argocd import ManagedResource, Operation
+lazy from rke2_acceptance.components.argocd.application import Application
 
 
 def find_risk(

@@ -4,12 +4,10 @@ The runbook splits the manifest into two files with awk and counts their documen
 install). This module fetches only the lines that awk matches and applies the same rule to them.
 """
 
-from __future__ import annotations
-
 import re
 from dataclasses import dataclass
 from functools import partial
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from rke2_acceptance.cluster.queries.findings import Finding, Findings, Fix, Hint, combine_findings
 from rke2_acceptance.cluster.queries.query import Observer, Query, query
@@ -20,9 +18,7 @@ from rke2_acceptance.cluster.queries.results import (
     require_success,
 )
 from rke2_acceptance.components.argocd.cli import get_pinned_argocd_version
-
-if TYPE_CHECKING:
-    from rke2_acceptance.cluster.inventory.cluster import Cluster
+lazy from rke2_acceptance.cluster.inventory.cluster import Cluster
 
 LARGE_CRD_NAME: Final = "applicationsets.argoproj.io"
 """The CRD that is too large for a client-side apply."""

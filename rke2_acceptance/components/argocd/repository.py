@@ -4,10 +4,9 @@ Of a Secret's values, only the type and the URL, with any credential redacted, a
 parsing.
 """
 
-from __future__ import annotations
-
+from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from rke2_acceptance.cluster.queries import json_models
 from rke2_acceptance.cluster.queries.findings import (
@@ -49,12 +48,8 @@ from rke2_acceptance.components.argocd.errors import (
     name_repository_fault,
 )
 from rke2_acceptance.components.nodes.readiness import compute_elapsed_bounds
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator, Sequence
-
-    from rke2_acceptance.cluster.inventory.cluster import Cluster
-    from rke2_acceptance.cluster.queries.host.clocks import Skew
+lazy from rke2_acceptance.cluster.inventory.cluster import Cluster
+lazy from rke2_acceptance.cluster.queries.host.clocks import Skew
 
 _REPOSITORY_LABEL: Final = "argocd.argoproj.io/secret-type=repository"
 _RECREATE_SECRET_HINT: Final = Fix("recreate the Secret from stdin, as the runbook says")

@@ -8,15 +8,11 @@ knows nothing of the token, and is not on every workstation. The only bbolt libr
 unmaintained and opens files for writing.
 """
 
-from __future__ import annotations
-
 import struct
-from typing import TYPE_CHECKING, Final, NamedTuple, Protocol
+from collections.abc import Iterator
+from typing import Final, NamedTuple, Protocol
 
 from rke2_acceptance.components.backup.errors import CorruptDatabaseError, UnverifiableError
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
 
 HEADER_BYTES: Final = 128 * 1024
 """How much of a file's start contains both meta pages, with the largest page size."""

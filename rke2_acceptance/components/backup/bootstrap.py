@@ -1,15 +1,14 @@
 """Decrypts RKE2's bootstrap data, which holds a cluster's CAs and keys, and checks the CAs."""
 
-from __future__ import annotations
-
 import base64
 import csv
 import hashlib
 import re
+from collections.abc import Iterator
 from contextlib import suppress
 from dataclasses import dataclass, field
 from datetime import UTC, datetime
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 import msgspec
 from cryptography.exceptions import InvalidTag, UnsupportedAlgorithm
@@ -20,12 +19,8 @@ from rke2_acceptance.cluster.queries import x509
 from rke2_acceptance.cluster.queries.findings import Finding, Fix, Level
 from rke2_acceptance.components.backup.errors import SnapshotError, UnverifiableError
 from rke2_acceptance.components.backup.saved_token import SERVER_TOKEN_PATH, hash_password
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
-
-    from rke2_acceptance.components.backup.keyspace import Keyspace
-    from rke2_acceptance.components.backup.saved_token import SavedToken
+lazy from rke2_acceptance.components.backup.keyspace import Keyspace
+lazy from rke2_acceptance.components.backup.saved_token import SavedToken
 
 SERVER_CA_PATH: Final = "tls/server-ca.crt"
 ENCRYPTION_CONFIG_PATH: Final = "cred/encryption-config.json"

@@ -4,14 +4,13 @@ The API server stores built-in objects as protobuf, unless it is set to use JSON
 resources as JSON. An object that cannot be parsed here only leaves a gap in the description.
 """
 
-from __future__ import annotations
-
 import json
 from collections import Counter
+from collections.abc import Callable, Mapping
 from contextlib import suppress
 from dataclasses import dataclass, field
 from datetime import UTC, datetime
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from rke2_acceptance.cluster.queries.kube.custom_resources import UpgradePlan
 from rke2_acceptance.cluster.queries.kube.model import Object, decode
@@ -19,12 +18,7 @@ from rke2_acceptance.cluster.queries.kube.nodes import Lease, RegisteredNode
 from rke2_acceptance.cluster.queries.results import ParseError
 from rke2_acceptance.common.messages.text import sanitize
 from rke2_acceptance.components.backup.protobuf import get_bytes, get_integer, list_bytes
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Mapping
-
-    from rke2_acceptance.components.backup.keyspace import Keyspace
-
+lazy from rke2_acceptance.components.backup.keyspace import Keyspace
 
 REGISTRY: Final = "/registry/"
 _PROTOBUF_MAGIC: Final = b"k8s\0"

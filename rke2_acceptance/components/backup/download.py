@@ -1,23 +1,18 @@
 """Verifies a snapshot that is on a server, by streaming it to the workstation."""
 
-from __future__ import annotations
-
 import shlex
-from typing import TYPE_CHECKING, cast
+from collections.abc import Callable
+from typing import cast
 
 from rke2_acceptance.cluster.queries.requests import HostCommand
 from rke2_acceptance.cluster.queries.results import require_success
 from rke2_acceptance.components.backup.verify import ignore_progress, verify_snapshot
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    from rke2_acceptance.cluster.inventory.cluster import Cluster
-    from rke2_acceptance.cluster.queries.context import Context
-    from rke2_acceptance.cluster.queries.prefetch import BatchClient
-    from rke2_acceptance.components.backup.image import Download, Progress
-    from rke2_acceptance.components.backup.saved_token import SavedToken
-    from rke2_acceptance.components.backup.verify import Verification
+lazy from rke2_acceptance.cluster.inventory.cluster import Cluster
+lazy from rke2_acceptance.cluster.queries.context import Context
+lazy from rke2_acceptance.cluster.queries.prefetch import BatchClient
+lazy from rke2_acceptance.components.backup.image import Download, Progress
+lazy from rke2_acceptance.components.backup.saved_token import SavedToken
+lazy from rke2_acceptance.components.backup.verify import Verification
 
 
 def build_download_request(cluster: Cluster, host: str, path: str) -> HostCommand:

@@ -1,11 +1,10 @@
 """Checks that an API server could read every Secret with the keys in the bootstrap data."""
 
-from __future__ import annotations
-
 import re
+from collections.abc import Callable, Iterator
 from contextlib import suppress
 from enum import Enum
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 import msgspec
 from cryptography.exceptions import InvalidTag
@@ -19,14 +18,10 @@ from rke2_acceptance.components.backup.bootstrap import ENCRYPTION_CONFIG_PATH
 from rke2_acceptance.components.backup.contents import is_object
 from rke2_acceptance.components.backup.errors import SnapshotError, UnverifiableError
 from rke2_acceptance.components.backup.keyspace import ENCRYPTED_PREFIX
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator
-
-    from rke2_acceptance.cluster.queries.findings import Finding
-    from rke2_acceptance.components.backup.bootstrap import Bootstrap
-    from rke2_acceptance.components.backup.image import Progress
-    from rke2_acceptance.components.backup.keyspace import Keyspace
+lazy from rke2_acceptance.cluster.queries.findings import Finding
+lazy from rke2_acceptance.components.backup.bootstrap import Bootstrap
+lazy from rke2_acceptance.components.backup.image import Progress
+lazy from rke2_acceptance.components.backup.keyspace import Keyspace
 
 _SECRETS_PREFIX: Final = "/registry/secrets/"
 _RKE2_KEY: Final = re.compile(rb"k8s:enc:(aescbc|secretbox):v1:\1key[-:]")

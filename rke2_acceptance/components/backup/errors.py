@@ -1,7 +1,5 @@
 """The errors with which reading a snapshot ends. Their messages never quote a stored value."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from rke2_acceptance.cluster.queries.findings import Finding, Fix, Level

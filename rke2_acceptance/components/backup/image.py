@@ -1,7 +1,5 @@
 """Receives a snapshot from a file, a stream or a ZIP archive, and checks its SHA-256 trailer."""
 
-from __future__ import annotations
-
 import hashlib
 import io
 import os

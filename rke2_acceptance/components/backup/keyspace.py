@@ -1,22 +1,16 @@
 """Reads etcd's buckets: the current value of each key, the alarms and the version."""
 
-from __future__ import annotations
-
 import json
 import re
 import struct
-from collections.abc import Mapping
-from typing import TYPE_CHECKING, Final
+from collections.abc import Iterator, Mapping
+from typing import Final
 
 from rke2_acceptance.components.backup.bbolt import Database
 from rke2_acceptance.components.backup.errors import CorruptDatabaseError
 from rke2_acceptance.components.backup.protobuf import get_integer, split_message
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
-
-    from rke2_acceptance.components.backup.bbolt import Entry
-    from rke2_acceptance.components.backup.image import Image, Progress
+lazy from rke2_acceptance.components.backup.bbolt import Entry
+lazy from rke2_acceptance.components.backup.image import Image, Progress
 
 ENCRYPTED_PREFIX: Final = b"k8s:enc:"
 

@@ -4,13 +4,12 @@ It lists etcd's keys and revisions without their values. That covers every kind,
 resources, and reads no Secret.
 """
 
-from __future__ import annotations
-
 import shlex
 from collections import Counter
+from collections.abc import Mapping
 from contextlib import suppress
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 import msgspec
 
@@ -20,13 +19,9 @@ from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.common.messages.text import format_first_names
 from rke2_acceptance.components.backup.contents import REGISTRY, clean_name, split_key
 from rke2_acceptance.components.etcd.etcdctl import require_etcdctl_success, run_etcdctl
-
-if TYPE_CHECKING:
-    from collections.abc import Mapping
-
-    from rke2_acceptance.cluster.inventory.cluster import Node
-    from rke2_acceptance.cluster.queries.context import Context
-    from rke2_acceptance.components.backup.contents import Contents
+lazy from rke2_acceptance.cluster.inventory.cluster import Node
+lazy from rke2_acceptance.cluster.queries.context import Context
+lazy from rke2_acceptance.components.backup.contents import Contents
 
 _KEYS_PER_PAGE: Final = 20_000
 _MAX_PAGES: Final = 100

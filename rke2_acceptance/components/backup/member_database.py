@@ -1,11 +1,9 @@
 """Reads the database of an etcd member on a server, and makes a snapshot of it without etcd."""
 
-from __future__ import annotations
-
 import hashlib
 import shlex
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, BinaryIO, Final
+from typing import BinaryIO, Final
 
 from msgspec import field
 
@@ -15,12 +13,10 @@ from rke2_acceptance.cluster.queries.results import ParseError, require_success
 from rke2_acceptance.components.backup.bbolt import HEADER_BYTES, Database, find_meta
 from rke2_acceptance.components.backup.errors import SnapshotError, UnverifiableError
 from rke2_acceptance.components.backup.image import MAX_BYTES
-
-if TYPE_CHECKING:
-    from rke2_acceptance.cluster.inventory.cluster import Cluster
-    from rke2_acceptance.cluster.queries.prefetch import BatchClient
-    from rke2_acceptance.components.backup.bbolt import Meta, RandomAccess
-    from rke2_acceptance.components.backup.image import Download, Progress
+lazy from rke2_acceptance.cluster.inventory.cluster import Cluster
+lazy from rke2_acceptance.cluster.queries.prefetch import BatchClient
+lazy from rke2_acceptance.components.backup.bbolt import Meta, RandomAccess
+lazy from rke2_acceptance.components.backup.image import Download, Progress
 
 _INDEX_BYTES: Final = 8
 # An intact database needs fewer than ten reads, and each one is a round trip.

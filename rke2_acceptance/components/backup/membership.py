@@ -3,12 +3,10 @@
 This needs no token, because neither Node objects nor etcd's members are encrypted.
 """
 
-from __future__ import annotations
-
 from contextlib import ExitStack, suppress
 from dataclasses import dataclass
 from pathlib import Path
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from msgspec import field
 
@@ -21,10 +19,8 @@ from rke2_acceptance.components.backup.errors import SnapshotError
 from rke2_acceptance.components.backup.image import open_database, open_image
 from rke2_acceptance.components.backup.keyspace import Keyspace
 from rke2_acceptance.components.backup.verify import ignore_progress
-
-if TYPE_CHECKING:
-    from rke2_acceptance.cluster.queries.kube.nodes import RegisteredNode
-    from rke2_acceptance.components.backup.image import Download, Image
+lazy from rke2_acceptance.cluster.queries.kube.nodes import RegisteredNode
+lazy from rke2_acceptance.components.backup.image import Download, Image
 
 _UNREADABLE: Final = (SnapshotError, InconclusiveError, OSError)
 

@@ -1,7 +1,5 @@
 """Locates the fields of a protobuf message, without a schema and without copying their content."""
 
-from __future__ import annotations
-
 from typing import Final
 
 _VARINT: Final = 0

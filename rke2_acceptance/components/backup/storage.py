@@ -1,7 +1,5 @@
 """Gives random access to a snapshot, without ever writing its plaintext to a disk."""
 
-from __future__ import annotations
-
 import os
 import tempfile
 from typing import BinaryIO, Final

@@ -1,8 +1,6 @@
 """Compares the saved token with the hash that RKE2 records for a snapshot, without a download."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
+from collections.abc import Iterator, Sequence
 
 from rke2_acceptance.cluster.queries.findings import Finding, Fix, Level, Urgency
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
@@ -12,12 +10,8 @@ from rke2_acceptance.components.backup.saved_token import (
     read_saved_token,
 )
 from rke2_acceptance.components.nodes.tokens import Tokens
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator, Sequence
-
-    from rke2_acceptance.cluster.queries.context import Context
-    from rke2_acceptance.components.etcd.snapshots import ListedSnapshot
+lazy from rke2_acceptance.cluster.queries.context import Context
+lazy from rke2_acceptance.components.etcd.snapshots import ListedSnapshot
 
 
 def check_saved_token(ctx: Context, snapshots: Sequence[ListedSnapshot]) -> Iterator[Finding]:

@@ -4,14 +4,13 @@ etcd has no checksums for values, so damage that a value had before the snapshot
 Fields that these checks do not know are ignored.
 """
 
-from __future__ import annotations
-
 import traceback
+from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass, field
 from enum import StrEnum
 from pathlib import Path
-from typing import TYPE_CHECKING, BinaryIO, Final
+from typing import BinaryIO, Final
 
 from rke2_acceptance.cluster.queries.findings import Finding, Fix, Level
 from rke2_acceptance.cluster.queries.secrets import without_traceback
@@ -25,14 +24,10 @@ from rke2_acceptance.components.backup.encryption import check_secrets
 from rke2_acceptance.components.backup.errors import SnapshotError, UnverifiableError
 from rke2_acceptance.components.backup.image import open_image
 from rke2_acceptance.components.backup.keyspace import Keyspace
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
-
-    from rke2_acceptance.components.backup.bootstrap import BootstrapFile
-    from rke2_acceptance.components.backup.contents import Contents
-    from rke2_acceptance.components.backup.image import Download, FileDigest, Progress
-    from rke2_acceptance.components.backup.saved_token import SavedToken
+lazy from rke2_acceptance.components.backup.bootstrap import BootstrapFile
+lazy from rke2_acceptance.components.backup.contents import Contents
+lazy from rke2_acceptance.components.backup.image import Download, FileDigest, Progress
+lazy from rke2_acceptance.components.backup.saved_token import SavedToken
 
 
 class Aspect(StrEnum):

@@ -1,11 +1,10 @@
 """Asks Ceph for its monitors, pools and OSDs, and tests the way to the OSDs (F2.pre)."""
 
-from __future__ import annotations
-
 import math
 from collections import defaultdict
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from ipaddress import ip_address
-from typing import TYPE_CHECKING, Final, NamedTuple
+from typing import Final, NamedTuple
 
 from rke2_acceptance.cluster.queries.findings import Diagnose, Finding, Fix, Level
 from rke2_acceptance.cluster.queries.host.partial_results import parse_or_unknown
@@ -23,14 +22,10 @@ from rke2_acceptance.cluster.queries.results import (
 )
 from rke2_acceptance.common.messages.text import format_count, join_abbreviated
 from rke2_acceptance.components.ceph.inventory_keys import find_ceph_client, list_storage_nodes
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator, Mapping, Sequence
-
-    from rke2_acceptance.cluster.inventory.cluster import Cluster
-    from rke2_acceptance.cluster.queries.host.tcp import TcpResult
-    from rke2_acceptance.cluster.queries.query import Observer, Query
-    from rke2_acceptance.cluster.queries.requests import Result
+lazy from rke2_acceptance.cluster.inventory.cluster import Cluster
+lazy from rke2_acceptance.cluster.queries.host.tcp import TcpResult
+lazy from rke2_acceptance.cluster.queries.query import Observer, Query
+lazy from rke2_acceptance.cluster.queries.requests import Result
 
 _TIMEOUT_STATUSES: Final = frozenset({110, 124})
 _BLOCKING_FLAGS: Final = frozenset({"pauserd", "pausewr", "full"})

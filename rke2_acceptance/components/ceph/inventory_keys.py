@@ -1,19 +1,12 @@
 """Inventory settings that the Ceph gates need. A gate is inconclusive if one is missing."""
 
-from __future__ import annotations
-
 import shlex
-from ipaddress import IPv4Address
-from typing import TYPE_CHECKING
+from collections.abc import Mapping, Sequence
+from ipaddress import IPv4Address, IPv4Network
 
 from rke2_acceptance.cluster.queries.findings import Finding, Fix
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
-
-if TYPE_CHECKING:
-    from collections.abc import Mapping, Sequence
-    from ipaddress import IPv4Network
-
-    from rke2_acceptance.cluster.inventory.cluster import Ceph, Cluster, Gateway, Node
+lazy from rke2_acceptance.cluster.inventory.cluster import Ceph, Cluster, Gateway, Node
 
 
 def require_inventory_key[T](value: T | None, key: str, cluster: Cluster) -> T:

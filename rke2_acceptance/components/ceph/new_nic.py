@@ -4,14 +4,13 @@ It is not enough that only network devices change, because a NIC that is inserte
 the others.
 """
 
-from __future__ import annotations
-
 import re
+from collections.abc import Iterable, Iterator, Sequence
 from contextlib import suppress
 from functools import reduce
-from ipaddress import IPv4Interface
+from ipaddress import IPv4Interface, IPv4Network
 from itertools import zip_longest
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
 from rke2_acceptance.cluster.queries.findings import Diagnose, Finding, Findings, Fix, Hint, Level
 from rke2_acceptance.cluster.queries.results import Unknown, excerpt
@@ -24,14 +23,9 @@ from rke2_acceptance.components.ceph.inventory_keys import (
     require_inventory_key,
 )
 from rke2_acceptance.components.ceph.problems import Problems, collect_findings
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator, Sequence
-    from ipaddress import IPv4Network
-
-    from rke2_acceptance.cluster.inventory.cluster import Cluster, Gateway, Tofu
-    from rke2_acceptance.common.findings.attestations import Attestation
-    from rke2_acceptance.components.ceph.tofu_plan import Change, Resource, TofuPlan
+lazy from rke2_acceptance.cluster.inventory.cluster import Cluster, Gateway, Tofu
+lazy from rke2_acceptance.common.findings.attestations import Attestation
+lazy from rke2_acceptance.components.ceph.tofu_plan import Change, Resource, TofuPlan
 
 _MAX_LISTED_RESOURCES: Final = 8
 _MANUAL_REVIEW_HINT: Final = Diagnose(

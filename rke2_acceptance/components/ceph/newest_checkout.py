@@ -5,13 +5,12 @@ pulled a merged change into only one of the two checkouts. A checkout's "main" i
 of origin/main that its HEAD contains. An unmerged branch therefore does not put it ahead.
 """
 
-from __future__ import annotations
-
 import re
 import shlex
+from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import dataclass, replace
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from rke2_acceptance.cluster.queries.findings import NO_HINT, Finding, Findings, Fix, Level
 from rke2_acceptance.cluster.queries.host.files import quote_path
@@ -35,12 +34,7 @@ from rke2_acceptance.components.preconditions.checkouts import (
     get_bastion_checkout_location,
     query_checkout,
 )
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    from rke2_acceptance.cluster.inventory.cluster import Cluster
-
+lazy from rke2_acceptance.cluster.inventory.cluster import Cluster
 
 _PATH_NOT_IN_COMMIT: Final = re.compile(r"does not exist in|exists on disk, but not in")
 

@@ -3,9 +3,7 @@
 A problem is either a finding, or an `Unknown` for something that could not be determined.
 """
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
+from collections.abc import Iterable, Sequence
 
 from rke2_acceptance.cluster.queries.findings import (
     NO_HINT,
@@ -23,12 +21,8 @@ from rke2_acceptance.cluster.queries.results import Unknown, format_exit_status,
 from rke2_acceptance.common.findings.repairs import Effect
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.components.ceph.inventory_keys import list_node_monitor_pairs
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable, Sequence
-
-    from rke2_acceptance.cluster.inventory.cluster import Cluster
-    from rke2_acceptance.cluster.queries.requests import CommandResult
+lazy from rke2_acceptance.cluster.inventory.cluster import Cluster
+lazy from rke2_acceptance.cluster.queries.requests import CommandResult
 
 type Problems = Iterable[str | Unknown]
 

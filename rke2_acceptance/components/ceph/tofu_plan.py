@@ -3,10 +3,9 @@
 A plan contains the variables, including passwords, so its content is never saved as evidence.
 """
 
-from __future__ import annotations
-
 import re
-from typing import TYPE_CHECKING, Annotated, Any, Final, NamedTuple
+from collections.abc import Iterator, Mapping
+from typing import Annotated, Any, Final, NamedTuple
 
 from msgspec import UNSET, Meta, field
 
@@ -25,9 +24,6 @@ from rke2_acceptance.cluster.queries.results import (
 )
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.components.ceph.inventory_keys import require_inventory_key
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator, Mapping
 
 # An error is a paragraph of wrapped lines. An unreadable plan gives two, and the second says why.
 _TOFU_ERROR: Final = re.compile(

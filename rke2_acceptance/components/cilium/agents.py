@@ -1,12 +1,9 @@
 """The nodes that need a Cilium agent, and the commands that diagnose the agents."""
 
-from __future__ import annotations
+from typing import Final
 
-from typing import TYPE_CHECKING, Final
-
-if TYPE_CHECKING:
-    from rke2_acceptance.cluster.inventory.cluster import Cluster, Node
-    from rke2_acceptance.cluster.queries.kube.nodes import NodeList
+lazy from rke2_acceptance.cluster.inventory.cluster import Cluster, Node
+lazy from rke2_acceptance.cluster.queries.kube.nodes import NodeList
 
 AGENT_LOGS: Final = "kubectl -n kube-system logs -l k8s-app=cilium --tail=200"
 OPERATOR_LOGS: Final = "kubectl -n kube-system logs -l io.cilium/app=operator --tail=200"

@@ -6,12 +6,11 @@ final report. The JUnit file is not used: it has neither scenarios nor skip reas
 single node would pass.
 """
 
-from __future__ import annotations
-
 import re
+from collections.abc import Iterator
 from dataclasses import dataclass, field, replace
 from functools import partial
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
 from rke2_acceptance.cluster.queries import commands
 from rke2_acceptance.cluster.queries.findings import (
@@ -54,12 +53,8 @@ from rke2_acceptance.components.cilium.connectivity_start import (
 from rke2_acceptance.components.cilium.lan import ALLOW_PROBES
 from rke2_acceptance.components.pods.system_components import CILIUM_TEST_NAMESPACE_PREFIX
 from rke2_acceptance.drills.sandbox.dry_run import DryRunSandbox
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
-
-    from rke2_acceptance.cluster.inventory.cluster import Cluster
-    from rke2_acceptance.drills.sandbox.sandbox import Sandbox
+lazy from rke2_acceptance.cluster.inventory.cluster import Cluster
+lazy from rke2_acceptance.drills.sandbox.sandbox import Sandbox
 
 _MAX_FAILED_ACTIONS: Final = 50
 _MAX_LINE_LENGTH: Final = 300

@@ -6,13 +6,12 @@ start with the agent. The suite therefore compares the cluster before and after 
 cilium-cli/connectivity/tests/errors.go in cilium/cilium.
 """
 
-from __future__ import annotations
-
 import re
 from collections import Counter
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field
 from datetime import UTC, datetime, timedelta
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
 from rke2_acceptance.cluster.inventory.cluster import Label
 from rke2_acceptance.cluster.queries.findings import Diagnose, Finding, Findings, Hint
@@ -38,12 +37,8 @@ from rke2_acceptance.components.pods.system_components import (
     SYSTEM_NAMESPACE,
 )
 from rke2_acceptance.drills.placeholders import make_placeholder
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator, Sequence
-
-    from rke2_acceptance.cluster.queries.kube.pod_logs import PodLog
-    from rke2_acceptance.cluster.queries.kube.pods import Pod
+lazy from rke2_acceptance.cluster.queries.kube.pod_logs import PodLog
+lazy from rke2_acceptance.cluster.queries.kube.pods import Pod
 
 LOG_TEST: Final = "check-log-errors"
 DROP_TEST: Final = "no-unexpected-packet-drops"

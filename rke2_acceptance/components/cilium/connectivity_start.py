@@ -1,9 +1,7 @@
 """Refuses to start a connectivity test that could not pass (D2.connectivity)."""
 
-from __future__ import annotations
-
 from datetime import UTC, datetime, timedelta
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from rke2_acceptance.cluster.queries import commands
 from rke2_acceptance.cluster.queries.findings import (
@@ -26,9 +24,7 @@ from rke2_acceptance.components.pods.system_components import CILIUM_TEST_NAMESP
 from rke2_acceptance.components.preconditions.bastion import query_tool_version
 from rke2_acceptance.drills.placeholders import make_placeholder
 from rke2_acceptance.drills.sandbox.dry_run import DryRunSandbox
-
-if TYPE_CHECKING:
-    from rke2_acceptance.drills.sandbox.sandbox import Sandbox
+lazy from rke2_acceptance.drills.sandbox.sandbox import Sandbox
 
 _MIN_AGE_OF_FINISHED_TEST: Final = timedelta(hours=3)
 

@@ -4,12 +4,11 @@ The pod CIDRs of a CiliumNode can differ from the Node's `spec.podCIDR`. That is
 allocation, which Cilium does not have to use.
 """
 
-from __future__ import annotations
-
+from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass
 from functools import partial
 from ipaddress import IPv4Network, ip_address, ip_network
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
 from rke2_acceptance.cluster.queries import json_models
 from rke2_acceptance.cluster.queries.finding_catalog import get_repair
@@ -43,11 +42,7 @@ from rke2_acceptance.components.cilium.release import (
     build_cilium_config_request,
     parse_cilium_config,
 )
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator, Mapping
-
-    from rke2_acceptance.cluster.inventory.cluster import Cluster
+lazy from rke2_acceptance.cluster.inventory.cluster import Cluster
 
 POD_POOL_HINT: Final = f"{SHOW_CILIUM_CONFIG} | grep cluster-pool-ipv4-cidr"
 """The command that shows the configured pod pool. Cilium's default is 10.0.0.0/8."""

@@ -4,10 +4,10 @@ A health endpoint is on its node's pod network, so a reply from it has passed th
 tunnel. A reply from the node's own address has not.
 """
 
-from __future__ import annotations
-
+from collections.abc import Sequence
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Final
+from datetime import datetime
+from typing import Final
 
 from rke2_acceptance.cluster.inventory.cluster import Label
 from rke2_acceptance.cluster.queries import commands, json_models
@@ -37,14 +37,9 @@ from rke2_acceptance.components.pods.system_components import (
     CILIUM_OPERATOR,
     SYSTEM_NAMESPACE,
 )
-
-if TYPE_CHECKING:
-    from collections.abc import Sequence
-    from datetime import datetime
-
-    from rke2_acceptance.cluster.inventory.cluster import Cluster
-    from rke2_acceptance.cluster.queries.kube.model import Reference
-    from rke2_acceptance.cluster.queries.kube.pods import Pod
+lazy from rke2_acceptance.cluster.inventory.cluster import Cluster
+lazy from rke2_acceptance.cluster.queries.kube.model import Reference
+lazy from rke2_acceptance.cluster.queries.kube.pods import Pod
 
 AGENT_CAUSES: Final = (Cause.CILIUM_AGENT.on(), "E.3 {node}")
 _PROBE_PROTOCOLS: Final = ("icmp", "http")

@@ -4,13 +4,12 @@ Only a timeout shows that packets were dropped. `wget` also fails if the name do
 if it was built without timeout support and rejects the option or crashes.
 """
 
-from __future__ import annotations
-
 import math
 import re
+from collections.abc import Callable
 from dataclasses import dataclass
 from enum import StrEnum
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
 from rke2_acceptance.cluster.inventory.parts import Cni
 from rke2_acceptance.cluster.queries.finding_catalog import get_repair
@@ -24,12 +23,8 @@ from rke2_acceptance.common.findings.causes import Cause
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.components.cilium.agents import SHOW_CILIUM_CONFIG
 from rke2_acceptance.components.cilium.hubble import Hubble
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    from rke2_acceptance.components.cilium.hubble import Flow, Flows
-    from rke2_acceptance.drills.sandbox.sandbox import Sandbox
+lazy from rke2_acceptance.components.cilium.hubble import Flow, Flows
+lazy from rke2_acceptance.drills.sandbox.sandbox import Sandbox
 
 _TIMED_OUT = re.compile(
     r"wget: (?:download timed out|can't connect to remote host(?: \([^)]*\))?: "

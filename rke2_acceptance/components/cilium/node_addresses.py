@@ -4,18 +4,12 @@ An agent copies its Node's address when it starts. If that address changes later
 can go on sending this node's traffic to the old one.
 """
 
-from __future__ import annotations
-
+from collections.abc import Iterable
 from contextlib import suppress
-from ipaddress import ip_address
-from typing import TYPE_CHECKING
+from ipaddress import IPv4Address, IPv6Address, ip_address
 
-if TYPE_CHECKING:
-    from collections.abc import Iterable
-    from ipaddress import IPv4Address, IPv6Address
-
-    from rke2_acceptance.cluster.queries.kube.custom_resources import CiliumNodeObject
-    from rke2_acceptance.cluster.queries.kube.nodes import RegisteredNode
+lazy from rke2_acceptance.cluster.queries.kube.custom_resources import CiliumNodeObject
+lazy from rke2_acceptance.cluster.queries.kube.nodes import RegisteredNode
 
 
 def describe_wrong_addresses(

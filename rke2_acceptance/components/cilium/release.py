@@ -1,12 +1,11 @@
 """Checks of Cilium's installation: no other CNI came before it (E.1), and its release (E.7)."""
 
-from __future__ import annotations
-
 import re
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from functools import partial
 from ipaddress import IPv4Network, collapse_addresses
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
 from rke2_acceptance.cluster.inventory.parts import Part
 from rke2_acceptance.cluster.queries import commands
@@ -49,14 +48,10 @@ from rke2_acceptance.components.pods.system_components import (
     SYSTEM_NAMESPACE,
     check_one_ready_pod_per_node,
 )
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator, Mapping, Sequence
-
-    from rke2_acceptance.cluster.inventory.cluster import Cluster
-    from rke2_acceptance.cluster.queries.kube.pods import PodList
-    from rke2_acceptance.cluster.queries.kube.workloads import DaemonSet
-    from rke2_acceptance.components.pods.rollouts import Rollout
+lazy from rke2_acceptance.cluster.inventory.cluster import Cluster
+lazy from rke2_acceptance.cluster.queries.kube.pods import PodList
+lazy from rke2_acceptance.cluster.queries.kube.workloads import DaemonSet
+lazy from rke2_acceptance.components.pods.rollouts import Rollout
 
 PRE_INSTALL_GATE: Final = "E.1"
 LAST_GATE_BEFORE_CILIUM: Final = "F6-2R"

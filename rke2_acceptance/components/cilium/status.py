@@ -5,13 +5,12 @@ CrashLoopBackOff, v0.19 sometimes cancels its own requests or deadlocks. Each ca
 short timeout and is retried, and the errors in an incomplete report still count.
 """
 
-from __future__ import annotations
-
 import re
 import shlex
+from collections.abc import Iterable, Iterator
 from contextlib import suppress
 from functools import partial
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
 from msgspec import structs
 
@@ -49,13 +48,9 @@ from rke2_acceptance.common.messages.incidentals import mask_counters
 from rke2_acceptance.common.messages.text import format_count, sanitize
 from rke2_acceptance.components.cilium.agents import list_joined_nodes
 from rke2_acceptance.components.pods.placement import check_node_names_registered
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator
-
-    from rke2_acceptance.cluster.inventory.cluster import Cluster
-    from rke2_acceptance.cluster.queries.kube.nodes import NodeList
-    from rke2_acceptance.cluster.queries.requests import Result
+lazy from rke2_acceptance.cluster.inventory.cluster import Cluster
+lazy from rke2_acceptance.cluster.queries.kube.nodes import NodeList
+lazy from rke2_acceptance.cluster.queries.requests import Result
 
 _REQUEST_FAILED: Final = re.compile(
     r'context canceled|deadline exceeded|(?:Get|Post) "http|dial tcp|Unauthorized|forbidden'

@@ -1,23 +1,18 @@
 """Decides whether the charts of RKE2's Helm controller are installed."""
 
-from __future__ import annotations
-
+from collections.abc import Collection, Iterable, Mapping
 from dataclasses import dataclass, replace
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from rke2_acceptance.cluster.queries.findings import Fix
 from rke2_acceptance.cluster.queries.kube.model import Reference
 from rke2_acceptance.cluster.queries.kube.workloads import HELM_JOB_PREFIX
 from rke2_acceptance.common.findings.repairs import Effect
-
-if TYPE_CHECKING:
-    from collections.abc import Collection, Iterable, Mapping
-
-    from rke2_acceptance.cluster.queries.kube.custom_resources import HelmChart
-    from rke2_acceptance.cluster.queries.kube.model import Condition
-    from rke2_acceptance.cluster.queries.kube.nodes import RegisteredNode
-    from rke2_acceptance.cluster.queries.kube.workloads import Job
-    from rke2_acceptance.components.control_plane.helm_releases import Release
+lazy from rke2_acceptance.cluster.queries.kube.custom_resources import HelmChart
+lazy from rke2_acceptance.cluster.queries.kube.model import Condition
+lazy from rke2_acceptance.cluster.queries.kube.nodes import RegisteredNode
+lazy from rke2_acceptance.cluster.queries.kube.workloads import Job
+lazy from rke2_acceptance.components.control_plane.helm_releases import Release
 
 _BUNDLED_PREFIXES: Final = ("rke2-", "rancher-vsphere-", "harvester-")
 _BUNDLED_SOURCE: Final = "https://rke2-charts.rancher.io/"

@@ -1,9 +1,7 @@
 """The health check of the control plane that runs before and after a drill."""
 
-from __future__ import annotations
-
+from collections.abc import Callable
 from functools import partial
-from typing import TYPE_CHECKING
 
 from rke2_acceptance.cluster.inventory.parts import Part
 from rke2_acceptance.cluster.queries.findings import Finding, check_all
@@ -17,14 +15,10 @@ from rke2_acceptance.components.etcd.etcd import (
 from rke2_acceptance.components.nodes.api import Api, check_api_ready
 from rke2_acceptance.components.nodes.units import check_unit_running
 from rke2_acceptance.components.vip.vip import Vip, check_vip_on_preferred_server
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    from rke2_acceptance.cluster.inventory.cluster import Cluster, Node
-    from rke2_acceptance.cluster.queries.findings import Findings
-    from rke2_acceptance.cluster.queries.requests import Client
-    from rke2_acceptance.components.nodes.api import Readyz
+lazy from rke2_acceptance.cluster.inventory.cluster import Cluster, Node
+lazy from rke2_acceptance.cluster.queries.findings import Findings
+lazy from rke2_acceptance.cluster.queries.requests import Client
+lazy from rke2_acceptance.components.nodes.api import Readyz
 
 
 def check_own_api_ready(readyz: Readyz, server: str) -> Findings:

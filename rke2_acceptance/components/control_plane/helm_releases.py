@@ -6,11 +6,11 @@ record for each revision, in a Secret or a ConfigMap. A record contains the char
 its metadata is requested.
 """
 
-from __future__ import annotations
-
+from collections.abc import Iterable
 from dataclasses import dataclass, field
+from datetime import datetime
 from http import HTTPStatus
-from typing import TYPE_CHECKING, Final
+from typing import Final
 from urllib.parse import quote
 
 from rke2_acceptance.cluster.queries.findings import Diagnose, split_into_findings
@@ -20,15 +20,10 @@ from rke2_acceptance.cluster.queries.kube.objects import is_forbidden
 from rke2_acceptance.cluster.queries.requests import HttpResponse
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.common.messages.text import format_first_names, sanitize
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable
-    from datetime import datetime
-
-    from rke2_acceptance.cluster.inventory.cluster import Cluster
-    from rke2_acceptance.cluster.queries.context import Context
-    from rke2_acceptance.cluster.queries.kube.custom_resources import HelmChart
-    from rke2_acceptance.cluster.queries.requests import KubeGet, Result
+lazy from rke2_acceptance.cluster.inventory.cluster import Cluster
+lazy from rke2_acceptance.cluster.queries.context import Context
+lazy from rke2_acceptance.cluster.queries.kube.custom_resources import HelmChart
+lazy from rke2_acceptance.cluster.queries.requests import KubeGet, Result
 
 _SELECTOR: Final = "owner=helm"
 _DECRYPTION_ERRORS: Final = (

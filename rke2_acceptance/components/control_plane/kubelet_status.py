@@ -1,12 +1,11 @@
 """Checks what a node's kubelet reports about the node, its CNI agent and its kube-proxy."""
 
-from __future__ import annotations
-
 import re
 import shlex
+from collections.abc import Sequence
 from dataclasses import replace
 from datetime import datetime, timedelta
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from rke2_acceptance.cluster.inventory.parts import Part
 from rke2_acceptance.cluster.queries.findings import NO_HINT, Diagnose, Finding, Hint
@@ -40,14 +39,10 @@ from rke2_acceptance.components.nodes.readiness import (
 )
 from rke2_acceptance.components.pods.system_components import KUBE_PROXY, format_pod_state
 from rke2_acceptance.drills.node_return import CNI_POD, KUBE_PROXY_POD, NODE_OBJECT, PODS
-
-if TYPE_CHECKING:
-    from collections.abc import Sequence
-
-    from rke2_acceptance.cluster.inventory.cluster import Cluster, Node
-    from rke2_acceptance.cluster.queries.findings import Findings
-    from rke2_acceptance.cluster.queries.host.units import Unit
-    from rke2_acceptance.cluster.queries.kube.pods import Pod
+lazy from rke2_acceptance.cluster.inventory.cluster import Cluster, Node
+lazy from rke2_acceptance.cluster.queries.findings import Findings
+lazy from rke2_acceptance.cluster.queries.host.units import Unit
+lazy from rke2_acceptance.cluster.queries.kube.pods import Pod
 
 CNI_AGENT: Final = r"[^/]+/((rke2-)?canal|calico-node|cilium|kube-flannel(-ds)?)"
 """Matches `namespace/name` of the DaemonSet of every CNI that RKE2 bundles."""

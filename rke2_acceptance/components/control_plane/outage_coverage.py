@@ -1,17 +1,12 @@
 """Describes what stopping one particular server does and does not show about the cluster."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
-from typing import TYPE_CHECKING
 
 from rke2_acceptance.cluster.inventory.parts import Part
 from rke2_acceptance.common.messages.text import format_first_names
 from rke2_acceptance.components.control_plane.outage_leases import MAX_NAMED_NODES
-
-if TYPE_CHECKING:
-    from rke2_acceptance.cluster.inventory.cluster import Cluster, Node
-    from rke2_acceptance.cluster.queries.kube.nodes import NodeList
+lazy from rke2_acceptance.cluster.inventory.cluster import Cluster, Node
+lazy from rke2_acceptance.cluster.queries.kube.nodes import NodeList
 
 
 def has_floating_vip(cluster: Cluster) -> bool:

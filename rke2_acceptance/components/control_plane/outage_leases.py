@@ -4,9 +4,9 @@ A kubelet renews its Lease every 10 s, whereas its Node stays Ready for most of 
 Two readings of a Lease are compared only with each other, so no clock has to be right.
 """
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, Final
+from collections.abc import Sequence
+from datetime import datetime
+from typing import Final
 
 from rke2_acceptance.cluster.inventory.limits import format_timeout
 from rke2_acceptance.cluster.queries.findings import Finding, Findings, Level, split_into_findings
@@ -17,13 +17,8 @@ from rke2_acceptance.common.findings.verdicts import CheckFailedError, Inconclus
 from rke2_acceptance.common.messages.text import format_first_names
 from rke2_acceptance.components.nodes.readiness import parse_lease_renew_times
 from rke2_acceptance.drills.advice import adapt_advice
-
-if TYPE_CHECKING:
-    from collections.abc import Sequence
-    from datetime import datetime
-
-    from rke2_acceptance.cluster.inventory.cluster import Cluster, Node
-    from rke2_acceptance.drills.context import DrillContext
+lazy from rke2_acceptance.cluster.inventory.cluster import Cluster, Node
+lazy from rke2_acceptance.drills.context import DrillContext
 
 MAX_NAMED_NODES: Final = 20
 

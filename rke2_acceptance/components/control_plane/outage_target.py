@@ -1,8 +1,6 @@
 """Chooses the server that the outage drill stops."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
+from collections.abc import Callable, Sequence
 
 from rke2_acceptance.cluster.inventory.drill_targets import (
     find_outage_target_refusal,
@@ -14,14 +12,10 @@ from rke2_acceptance.cluster.inventory.parts import Part
 from rke2_acceptance.cluster.queries.results import Unknown
 from rke2_acceptance.components.control_plane.outage_coverage import has_floating_vip
 from rke2_acceptance.drills.safety import refuse_if
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Sequence
-
-    from rke2_acceptance.cluster.inventory.cluster import Cluster, Node
-    from rke2_acceptance.components.etcd.status import EtcdStatus
-    from rke2_acceptance.components.vip.vip import Vip
-    from rke2_acceptance.drills.context import DrillContext
+lazy from rke2_acceptance.cluster.inventory.cluster import Cluster, Node
+lazy from rke2_acceptance.components.etcd.status import EtcdStatus
+lazy from rke2_acceptance.components.vip.vip import Vip
+lazy from rke2_acceptance.drills.context import DrillContext
 
 
 def find_etcd_leader(etcd_status: EtcdStatus) -> str | None:

@@ -1,8 +1,6 @@
 """The health of each node on its own, for a drill that may run while other servers are down."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
+from collections.abc import Mapping, Sequence
 
 from rke2_acceptance.cluster.queries.findings import Finding
 from rke2_acceptance.cluster.queries.host.units import Units, format_unit_hint
@@ -24,12 +22,8 @@ from rke2_acceptance.components.etcd.members import EtcdMembers, EtcdMetrics
 from rke2_acceptance.components.nodes.api import Api
 from rke2_acceptance.components.nodes.units import check_unit_running
 from rke2_acceptance.drills.node_return import API_SERVER, ETCD, RKE2, NodeState
-
-if TYPE_CHECKING:
-    from collections.abc import Mapping, Sequence
-
-    from rke2_acceptance.cluster.inventory.cluster import Node
-    from rke2_acceptance.cluster.queries.findings import Findings
+lazy from rke2_acceptance.cluster.inventory.cluster import Node
+lazy from rke2_acceptance.cluster.queries.findings import Findings
 
 
 class Servers(Observer):

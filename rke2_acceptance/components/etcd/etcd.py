@@ -3,13 +3,12 @@
 The member on every server is queried, so that a split cluster is noticed.
 """
 
-from __future__ import annotations
-
 import re
 from collections import Counter
+from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 from functools import partial
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from msgspec import field
 
@@ -47,12 +46,8 @@ from rke2_acceptance.components.etcd.etcdctl import (
     run_etcdctl,
 )
 from rke2_acceptance.components.nodes.rke2 import AppliedServers, Rke2
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator, Mapping
-
-    from rke2_acceptance.cluster.inventory.cluster import Cluster, Node
-    from rke2_acceptance.cluster.queries.requests import CommandResult, Result
+lazy from rke2_acceptance.cluster.inventory.cluster import Cluster, Node
+lazy from rke2_acceptance.cluster.queries.requests import CommandResult, Result
 
 
 class Member(JsonModel, frozen=True):

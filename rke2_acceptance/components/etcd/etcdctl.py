@@ -1,10 +1,9 @@
 """Helpers that build etcdctl commands, validate their output and report etcd findings."""
 
-from __future__ import annotations
-
 import re
 import shlex
-from typing import TYPE_CHECKING, Any, Final
+from collections.abc import Iterable
+from typing import Any, Final
 from urllib.parse import urlsplit
 
 from rke2_acceptance.cluster.queries.commands import KUBECTL, TLS
@@ -32,13 +31,9 @@ from rke2_acceptance.components.nodes.listeners import (
     has_connection_error,
     has_no_output,
 )
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable
-
-    from rke2_acceptance.cluster.inventory.cluster import Cluster, Node
-    from rke2_acceptance.cluster.queries.query import Observer, Query
-    from rke2_acceptance.cluster.queries.requests import CommandResult, Result
+lazy from rke2_acceptance.cluster.inventory.cluster import Cluster, Node
+lazy from rke2_acceptance.cluster.queries.query import Observer, Query
+lazy from rke2_acceptance.cluster.queries.requests import CommandResult, Result
 
 DEFAULT_ENDPOINT: Final = f"{LOOPBACK}:{ETCD_CLIENT_PORT}"
 # etcd starts before the API, and the kubelet registers such a pod only at a later sync.

@@ -1,9 +1,6 @@
 """Finds the members that etcd still counts although they belong to no current server."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
-from typing import TYPE_CHECKING
 
 from rke2_acceptance.cluster.queries.results import Unknown
 from rke2_acceptance.components.etcd.causes import (
@@ -11,10 +8,8 @@ from rke2_acceptance.components.etcd.causes import (
     member_id_cause,
 )
 from rke2_acceptance.components.etcd.etcd import find_member_nodes
-
-if TYPE_CHECKING:
-    from rke2_acceptance.cluster.inventory.cluster import Cluster
-    from rke2_acceptance.components.etcd.etcd import Member, Membership
+lazy from rke2_acceptance.cluster.inventory.cluster import Cluster
+lazy from rke2_acceptance.components.etcd.etcd import Member, Membership
 
 
 @dataclass(frozen=True, slots=True)

@@ -1,12 +1,10 @@
 """Queries of the state of etcd's members and of their metrics, which need no Kubernetes API."""
 
-from __future__ import annotations
-
 import re
 import shlex
 from contextlib import suppress
 from dataclasses import replace
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from rke2_acceptance.cluster.queries.commands import TLS
 from rke2_acceptance.cluster.queries.host.tcp import TcpResult
@@ -24,10 +22,8 @@ from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.components.etcd.etcd import Etcd, find_member_nodes
 from rke2_acceptance.components.etcd.status import MEMBER_ID_PREFIX, EtcdStatus, MemberState
 from rke2_acceptance.components.nodes.listeners import ETCD_METRICS_PORT, Listeners
-
-if TYPE_CHECKING:
-    from rke2_acceptance.cluster.inventory.cluster import Node
-    from rke2_acceptance.cluster.queries.requests import HostCommand, Result
+lazy from rke2_acceptance.cluster.inventory.cluster import Node
+lazy from rke2_acceptance.cluster.queries.requests import HostCommand, Result
 
 _CURL: Final = "curl -sS --noproxy '*' --max-time 5"
 _CURL_REFUSED: Final = 7

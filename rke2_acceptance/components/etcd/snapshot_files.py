@@ -4,14 +4,13 @@ etcd ends a snapshot with the SHA-256 of everything before it, so an intact file
 of 512-byte pages followed by 32 bytes.
 """
 
-from __future__ import annotations
-
 import posixpath
 import re
 import shlex
+from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass
 from datetime import UTC, datetime
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from rke2_acceptance.cluster.queries.findings import Finding, Findings, Fix
 from rke2_acceptance.cluster.queries.host.files import (
@@ -36,13 +35,9 @@ from rke2_acceptance.cluster.queries.results import (
 from rke2_acceptance.cluster.transport.adaptation import DATA_DIR
 from rke2_acceptance.components.nodes.installation import Installation
 from rke2_acceptance.components.nodes.settings import require_setting
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator, Mapping
-
-    from rke2_acceptance.cluster.inventory.cluster import Cluster, Node
-    from rke2_acceptance.cluster.queries.requests import Result
-    from rke2_acceptance.cluster.queries.results import Unknown
+lazy from rke2_acceptance.cluster.inventory.cluster import Cluster, Node
+lazy from rke2_acceptance.cluster.queries.requests import Result
+lazy from rke2_acceptance.cluster.queries.results import Unknown
 
 TRAILER_BYTES: Final = 32
 PAGE_BYTES: Final = 512

@@ -1,7 +1,5 @@
 """Reads the cron expression of RKE2's snapshot schedule."""
 
-from __future__ import annotations
-
 import re
 from datetime import date, timedelta
 from functools import cache

@@ -1,9 +1,7 @@
 """Measures whether etcd can do without one server's member, even while the API is down."""
 
-from __future__ import annotations
-
+from collections.abc import Mapping
 from dataclasses import dataclass, replace
-from typing import TYPE_CHECKING
 
 from rke2_acceptance.cluster.queries.host.tcp import TcpResult
 from rke2_acceptance.cluster.queries.query import or_unknown
@@ -11,14 +9,10 @@ from rke2_acceptance.cluster.queries.results import Unknown
 from rke2_acceptance.components.etcd.etcd import Etcd, MemberList, find_member_nodes
 from rke2_acceptance.components.etcd.majority import count_quorum
 from rke2_acceptance.components.etcd.members import EtcdMembers, EtcdMetrics
-
-if TYPE_CHECKING:
-    from collections.abc import Mapping
-
-    from rke2_acceptance.cluster.inventory.cluster import Cluster, Node
-    from rke2_acceptance.cluster.queries.context import Context
-    from rke2_acceptance.cluster.queries.metrics import Metrics
-    from rke2_acceptance.cluster.queries.query import Query
+lazy from rke2_acceptance.cluster.inventory.cluster import Cluster, Node
+lazy from rke2_acceptance.cluster.queries.context import Context
+lazy from rke2_acceptance.cluster.queries.metrics import Metrics
+lazy from rke2_acceptance.cluster.queries.query import Query
 
 
 @dataclass(frozen=True, slots=True)

@@ -1,12 +1,11 @@
 """Checks that etcd's members follow one leader and have caught up (C.6, F6-2, F6-3)."""
 
-from __future__ import annotations
-
 import re
+from collections.abc import Iterable, Iterator, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from functools import partial
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
 from msgspec import field
 
@@ -42,12 +41,8 @@ from rke2_acceptance.components.etcd.etcdctl import (
 )
 from rke2_acceptance.components.nodes.pins import PIN_CAUSE
 from rke2_acceptance.components.nodes.readiness import check_version_matches_pin
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator, Sequence
-
-    from rke2_acceptance.cluster.inventory.cluster import Cluster, Node
-    from rke2_acceptance.cluster.queries.kube.nodes import NodeList
+lazy from rke2_acceptance.cluster.inventory.cluster import Cluster, Node
+lazy from rke2_acceptance.cluster.queries.kube.nodes import NodeList
 
 MEMBER_ID_PREFIX = "ID "
 """Starts the name of a member that belongs to no known server."""

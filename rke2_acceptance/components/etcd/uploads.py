@@ -3,16 +3,12 @@
 RKE2 creates a record for every file in the bucket's folder, whichever cluster put it there.
 """
 
-from __future__ import annotations
-
 import re
+from collections.abc import Collection, Sequence
 from dataclasses import replace
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
-if TYPE_CHECKING:
-    from collections.abc import Collection, Sequence
-
-    from rke2_acceptance.components.etcd.snapshots import ListedSnapshot
+lazy from rke2_acceptance.components.etcd.snapshots import ListedSnapshot
 
 _UNNAMED_SERVERS: Final = frozenset({"", "s3"})
 """What a record has as its node if the file has no metadata, or RKE2 could not reach the bucket."""

@@ -1,10 +1,7 @@
 """Checks of the API's `/readyz`, at its endpoint and on each server (gates B.1 and C.2)."""
 
-from __future__ import annotations
-
 import re
 from dataclasses import dataclass
-from typing import TYPE_CHECKING
 
 from rke2_acceptance.cluster.inventory.parts import Part
 from rke2_acceptance.cluster.queries.commands import TLS
@@ -25,9 +22,7 @@ from rke2_acceptance.common.findings.repairs import Effect
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.common.messages.text import sanitize
 from rke2_acceptance.components.nodes.role_steps import APPLY_THE_ROLE
-
-if TYPE_CHECKING:
-    from rke2_acceptance.cluster.inventory.cluster import Cluster, Node
+lazy from rke2_acceptance.cluster.inventory.cluster import Cluster, Node
 
 _CURL_NOT_SERVING_REASONS = {
     7: "refused",

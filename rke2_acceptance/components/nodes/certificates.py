@@ -1,12 +1,11 @@
 """Queries of the certificates that a node has on disk, and of those that it serves."""
 
-from __future__ import annotations
-
 import posixpath
 import re
 import shlex
+from collections.abc import Iterable, Iterator
 from datetime import UTC, datetime
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
 from rke2_acceptance.cluster.inventory.cluster import Node, Role
 from rke2_acceptance.cluster.queries.commands import RKE2, TLS
@@ -24,11 +23,7 @@ from rke2_acceptance.cluster.queries.x509 import Certificate, parse_certificate,
 from rke2_acceptance.cluster.transport.adaptation import DATA_DIR
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.components.nodes.listeners import Listeners
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator
-
-    from rke2_acceptance.cluster.queries.requests import HostCommand, Result
+lazy from rke2_acceptance.cluster.queries.requests import HostCommand, Result
 
 CA_FILES: Final = tuple(
     f"{name}-ca.crt" for name in ("server", "client", "request-header", "etcd/server", "etcd/peer")

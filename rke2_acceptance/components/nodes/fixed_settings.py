@@ -1,12 +1,11 @@
 """Measures the settings that a cluster keeps from its first start, whatever its files say later."""
 
-from __future__ import annotations
-
+from collections.abc import Iterable, Iterator, Mapping
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from functools import partial
 from ipaddress import IPv4Network, IPv6Network, ip_address, ip_network
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from rke2_acceptance.cluster.inventory.access import not_checked_because
 from rke2_acceptance.cluster.queries.findings import Finding, Fix
@@ -18,13 +17,9 @@ from rke2_acceptance.cluster.queries.results import ParseError, excerpt
 from rke2_acceptance.common.findings.repairs import Effect
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.components.nodes.role_steps import APPLY_THE_ROLE
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator, Mapping
-
-    from rke2_acceptance.cluster.inventory.cluster import Cluster
-    from rke2_acceptance.cluster.queries.query import Observer, Query
-    from rke2_acceptance.cluster.queries.requests import Result
+lazy from rke2_acceptance.cluster.inventory.cluster import Cluster
+lazy from rke2_acceptance.cluster.queries.query import Observer, Query
+lazy from rke2_acceptance.cluster.queries.requests import Result
 
 _KEYS: Final = ("cluster-cidr", "service-cidr", "cni")
 _BUNDLED_CNI_DAEMONSETS: Final = frozenset({"rke2-canal", "kube-flannel-ds"})

@@ -1,10 +1,8 @@
 """Identifies a cluster by its server CA and the UID of its kube-system namespace."""
 
-from __future__ import annotations
-
 import hashlib
 import re
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from rke2_acceptance.cluster.queries.commands import KUBECTL, TLS
 from rke2_acceptance.cluster.queries.findings import Diagnose, Finding
@@ -26,9 +24,7 @@ from rke2_acceptance.cluster.queries.results import (
     value_or_unknown,
 )
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
-
-if TYPE_CHECKING:
-    from rke2_acceptance.cluster.inventory.cluster import Cluster, Node
+lazy from rke2_acceptance.cluster.inventory.cluster import Cluster, Node
 
 _PEM_CERTIFICATE_HEADER = "-----BEGIN CERTIFICATE-----"
 _UID_PATTERN = re.compile(r"[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}")

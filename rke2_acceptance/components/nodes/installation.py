@@ -1,12 +1,10 @@
 """Queries of RKE2 itself on a node: its versions, its settings and its static pods' manifests."""
 
-from __future__ import annotations
-
 import re
 import shlex
 from contextlib import suppress
 from dataclasses import dataclass, replace
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from rke2_acceptance.cluster.queries.commands import RKE2
 from rke2_acceptance.cluster.queries.findings import Diagnose, Finding
@@ -38,9 +36,7 @@ from rke2_acceptance.components.nodes.setting_values import (
 from rke2_acceptance.components.nodes.startup import Startup
 from rke2_acceptance.components.nodes.tokens import Tokens
 from rke2_acceptance.procedures.rolls.version import Rke2Version
-
-if TYPE_CHECKING:
-    from rke2_acceptance.cluster.inventory.cluster import Node
+lazy from rke2_acceptance.cluster.inventory.cluster import Node
 
 TOKEN_PATH: Final = f"{DATA_DIR}/server/token"
 _MANIFESTS: Final = f"{DATA_DIR}/agent/pod-manifests"

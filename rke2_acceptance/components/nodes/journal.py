@@ -3,12 +3,11 @@
 etcd and the API server run in pods, so their output is not in the unit's journal.
 """
 
-from __future__ import annotations
-
 import re
+from collections.abc import Mapping
 from dataclasses import dataclass
 from datetime import datetime
-from typing import TYPE_CHECKING, Annotated, Any, Final
+from typing import Annotated, Any, Final
 
 from msgspec import Meta, field
 
@@ -28,11 +27,7 @@ from rke2_acceptance.drills.units import (
     build_services_request,
     parse_server_services,
 )
-
-if TYPE_CHECKING:
-    from collections.abc import Mapping
-
-    from rke2_acceptance.cluster.inventory.cluster import Cluster, Node
+lazy from rke2_acceptance.cluster.inventory.cluster import Cluster, Node
 
 MAX_ETCD_LOG_BYTES: Final = 8_000_000
 _NO_ENTRIES_LINE = "-- No entries --"

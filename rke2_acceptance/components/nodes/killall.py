@@ -6,12 +6,11 @@ It reads the node's script and mounts. An unrecognized script is refused if any 
 snapshots are on another mount than `/`.
 """
 
-from __future__ import annotations
-
 import shlex
+from collections.abc import Iterator, Sequence
 from functools import cache
 from pathlib import Path
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from rke2_acceptance.cluster.queries.findings import Finding, Fix, split_into_findings
 from rke2_acceptance.cluster.queries.query import Observer, Query, or_unknown, query
@@ -28,12 +27,8 @@ from rke2_acceptance.components.nodes.path_lookup import query_paths
 from rke2_acceptance.components.nodes.setting_keys import get_value
 from rke2_acceptance.components.nodes.setting_values import reveal_value
 from rke2_acceptance.components.nodes.startup import Startup
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator, Sequence
-
-    from rke2_acceptance.cluster.inventory.access import Rke2Paths
-    from rke2_acceptance.cluster.inventory.cluster import Node
+lazy from rke2_acceptance.cluster.inventory.access import Rke2Paths
+lazy from rke2_acceptance.cluster.inventory.cluster import Node
 
 REPLACE_KILLALL: Final = (
     "replace it with the unchanged bin/rke2-killall.sh from the tarball of RKE2 v1.31.3 or newer"

@@ -1,21 +1,15 @@
 """Reads the nodes' clocks, and queries kubelets through the API server."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
+from collections.abc import Collection, Iterator
+from datetime import datetime
 from urllib.parse import quote
 
 from rke2_acceptance.cluster.queries.host import clocks
 from rke2_acceptance.cluster.queries.host.clocks import parse_skew
 from rke2_acceptance.cluster.queries.kube.lists import get_nodes
 from rke2_acceptance.cluster.queries.requests import KubeGet
-
-if TYPE_CHECKING:
-    from collections.abc import Collection, Iterator
-    from datetime import datetime
-
-    from rke2_acceptance.cluster.queries.context import Context
-    from rke2_acceptance.cluster.queries.requests import Result
+lazy from rke2_acceptance.cluster.queries.context import Context
+lazy from rke2_acceptance.cluster.queries.requests import Result
 
 
 def measure_age(ctx: Context, written: datetime, read_at: datetime, node: str) -> float:

@@ -5,12 +5,11 @@ only if it cannot connect. A default cluster therefore needs no further round of
 On a cluster with IPv6 first, each round of etcd queries waits about 5 s for that first attempt.
 """
 
-from __future__ import annotations
-
 import re
+from collections.abc import Callable, Mapping
 from contextlib import suppress
 from ipaddress import ip_address
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from rke2_acceptance.cluster.inventory.parts import Part
 from rke2_acceptance.cluster.queries.kube.nodes import Nodes
@@ -20,12 +19,8 @@ from rke2_acceptance.cluster.queries.results import ParseError, Unknown
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.components.nodes.installation import Installation
 from rke2_acceptance.components.nodes.path_lookup import PathLookupClient
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Mapping
-
-    from rke2_acceptance.cluster.inventory.cluster import Node
-    from rke2_acceptance.cluster.queries.requests import HostCommand, Result
+lazy from rke2_acceptance.cluster.inventory.cluster import Node
+lazy from rke2_acceptance.cluster.queries.requests import HostCommand, Result
 
 LOOPBACK: Final = "127.0.0.1"
 ETCD_CLIENT_PORT: Final = 2379

@@ -1,11 +1,9 @@
 """Checks that pings from the bastion to the VIP have no packet loss (gate B.4)."""
 
-from __future__ import annotations
-
 import re
+from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
 from functools import partial
-from typing import TYPE_CHECKING
 
 from rke2_acceptance.cluster.queries.findings import Diagnose, Finding, Findings
 from rke2_acceptance.cluster.queries.host.partial_results import unexpected_result_error
@@ -18,9 +16,6 @@ from rke2_acceptance.cluster.queries.results import (
     stderr_reason,
 )
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
-
-if TYPE_CHECKING:
-    from collections.abc import Mapping
 
 _STATISTICS_LINE = re.compile(
     r"(?P<sent>\d{1,9}) packets transmitted, (?P<received>\d{1,9}) received"

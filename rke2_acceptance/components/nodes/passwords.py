@@ -1,12 +1,11 @@
 """Registers the passwords in a node's files, so that they are redacted if its logs quote them."""
 
-from __future__ import annotations
-
 import base64
 import re
+from collections.abc import Mapping
 from contextlib import suppress
 from functools import lru_cache
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from rke2_acceptance.cluster.queries.commands import RKE2_CONFIG
 from rke2_acceptance.cluster.queries.secrets import (
@@ -21,9 +20,6 @@ from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.components.nodes.private_files import PrivateFile
 from rke2_acceptance.components.nodes.setting_keys import is_credential
 from rke2_acceptance.components.nodes.yaml_file import parse_yaml_file
-
-if TYPE_CHECKING:
-    from collections.abc import Mapping
 
 REGISTRIES_PATH: Final = f"{RKE2_CONFIG}/registries.yaml"
 _KEY_AND_VALUE: Final = re.compile(r"""[\s"'-]*+([\w-]++)["']?[ \t]*+[:=](?!//)(.*)""")

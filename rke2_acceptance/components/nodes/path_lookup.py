@@ -4,11 +4,10 @@ A speculative run has no settings yet, so its first round has the request for th
 commands with the default paths. Only a node with other paths costs another round trip.
 """
 
-from __future__ import annotations
-
 import re
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import replace
-from typing import TYPE_CHECKING, Final, cast
+from typing import Final, cast
 
 from rke2_acceptance.cluster.inventory.access import Rke2Paths
 from rke2_acceptance.cluster.queries.commands import RKE2
@@ -19,15 +18,11 @@ from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.components.nodes.private_files import PrivateFile
 from rke2_acceptance.components.nodes.setting_keys import get_value
 from rke2_acceptance.components.nodes.startup import Startup, build_startup_request, parse_settings
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable, Mapping, Sequence
-
-    from rke2_acceptance.cluster.inventory.cluster import Cluster, Node
-    from rke2_acceptance.cluster.queries.prefetch import BatchClient
-    from rke2_acceptance.cluster.queries.query import Query
-    from rke2_acceptance.cluster.queries.requests import Client, Request, Result
-    from rke2_acceptance.components.nodes.startup import UnitSettings
+lazy from rke2_acceptance.cluster.inventory.cluster import Cluster, Node
+lazy from rke2_acceptance.cluster.queries.prefetch import BatchClient
+lazy from rke2_acceptance.cluster.queries.query import Query
+lazy from rke2_acceptance.cluster.queries.requests import Client, Request, Result
+lazy from rke2_acceptance.components.nodes.startup import UnitSettings
 
 _DEFAULT_PATH: Final = re.compile(rf"{RKE2}|{DATA_DIR}(?![\w-])")
 _SAFE_PATH: Final = re.compile(r"/[\w./@+-]+")

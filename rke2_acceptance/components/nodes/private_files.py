@@ -1,11 +1,10 @@
 """Reads files that may contain secrets into memory. They are never recorded, shown or stored."""
 
-from __future__ import annotations
-
 import posixpath
 import re
+from collections.abc import Iterable
 from dataclasses import dataclass, field, replace
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from rke2_acceptance.cluster.queries.findings import Finding, Fix
 from rke2_acceptance.cluster.queries.query import Observer, Query, query
@@ -16,12 +15,8 @@ from rke2_acceptance.cluster.transport.adaptation import remove_sudo
 from rke2_acceptance.common.findings.repairs import Effect
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.common.messages.text import sanitize
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable
-
-    from rke2_acceptance.cluster.inventory.cluster import Cluster, Node
-    from rke2_acceptance.cluster.queries.requests import Result
+lazy from rke2_acceptance.cluster.inventory.cluster import Cluster, Node
+lazy from rke2_acceptance.cluster.queries.requests import Result
 
 MAX_FILE_BYTES: Final = 256 * 1024
 MAX_PATH_LENGTH: Final = 200

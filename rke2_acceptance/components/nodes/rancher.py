@@ -1,17 +1,12 @@
 """Recognizes a cluster that Rancher manages."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, Final
+from collections.abc import Iterable
+from typing import Final
 
 from rke2_acceptance.cluster.inventory.cluster import Role
 from rke2_acceptance.cluster.inventory.parts import Part
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable
-
-    from rke2_acceptance.cluster.queries.kube.nodes import RegisteredNode
-    from rke2_acceptance.cluster.queries.kube.workloads import Workload
+lazy from rke2_acceptance.cluster.queries.kube.nodes import RegisteredNode
+lazy from rke2_acceptance.cluster.queries.kube.workloads import Workload
 
 NAMESPACE: Final = "cattle-system"
 CLUSTER_AGENT: Final = f"{NAMESPACE}/cattle-cluster-agent"

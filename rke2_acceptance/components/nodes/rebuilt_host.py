@@ -1,16 +1,10 @@
 """Advice about a host that was rebuilt, and no longer has the machine ID in the inventory."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
-
 from rke2_acceptance.cluster.inventory.edits import format_machine_id_removal
 from rke2_acceptance.cluster.queries.finding_codes import FindingCode
 from rke2_acceptance.cluster.queries.findings import Finding, Fix
 from rke2_acceptance.common.findings.repairs import Effect
-
-if TYPE_CHECKING:
-    from rke2_acceptance.cluster.inventory.cluster import Cluster
+lazy from rke2_acceptance.cluster.inventory.cluster import Cluster
 
 
 def advise_on_rebuilt_host(cluster: Cluster, name: str, finding: Finding) -> Finding:

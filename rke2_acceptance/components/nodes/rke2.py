@@ -1,10 +1,8 @@
 """Finds the servers where RKE2 is applied, and checks their configuration (gate B.8)."""
 
-from __future__ import annotations
-
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import dataclass
 from ipaddress import ip_address, ip_network
-from typing import TYPE_CHECKING
 
 from rke2_acceptance.cluster.queries.commands import RKE2_CONFIG
 from rke2_acceptance.cluster.queries.findings import (
@@ -51,11 +49,7 @@ from rke2_acceptance.components.nodes.role_steps import APPLY_THE_ROLE
 from rke2_acceptance.components.nodes.setting_keys import FORMS, ConfigValues, Form
 from rke2_acceptance.components.nodes.setting_values import describe_setting, reveal_value
 from rke2_acceptance.components.nodes.startup import Startup
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable, Iterator, Mapping
-
-    from rke2_acceptance.cluster.inventory.cluster import Cluster, Node
+lazy from rke2_acceptance.cluster.inventory.cluster import Cluster, Node
 
 _EXPECTED_CONFIG_DIRECTORY = FileStat(0o750, "root", "root", "directory")
 _CORRECT_THE_ROLE = Fix(

@@ -1,11 +1,10 @@
 """Parses RKE2's configuration files, flags and variables, and merges them by RKE2's rules."""
 
-from __future__ import annotations
-
 import posixpath
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from functools import lru_cache
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from rke2_acceptance.cluster.queries.commands import RKE2_CONFIG
 from rke2_acceptance.cluster.queries.kube.nodes import SETTINGS_BY_VARIABLE
@@ -23,12 +22,8 @@ from rke2_acceptance.components.nodes.setting_keys import (
 )
 from rke2_acceptance.components.nodes.setting_values import WORDS, reduce_settings, reduce_value
 from rke2_acceptance.components.nodes.yaml_file import parse_yaml_file
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable, Mapping, Sequence
-
-    from rke2_acceptance.components.nodes.private_files import PrivateFile
-    from rke2_acceptance.components.nodes.setting_keys import ConfigValues
+lazy from rke2_acceptance.components.nodes.private_files import PrivateFile
+lazy from rke2_acceptance.components.nodes.setting_keys import ConfigValues
 
 CONFIG_PATH: Final = f"{RKE2_CONFIG}/config.yaml"
 RETAINED_CONFIG_KEYS: Final = frozenset(

@@ -1,18 +1,14 @@
 """The settings that RKE2 knows, the form of each one's values, and how those are read."""
 
-from __future__ import annotations
-
 import re
+from collections.abc import Mapping
 from enum import Enum, auto
 from functools import cache
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from rke2_acceptance.cluster.inventory.cluster import Node, Role
 from rke2_acceptance.cluster.queries.kube.nodes import SETTINGS_BY_SHORT_FLAG
 from rke2_acceptance.cluster.queries.secrets import is_secret_name
-
-if TYPE_CHECKING:
-    from collections.abc import Mapping
 
 type ConfigValues = Mapping[str, tuple[str, ...]]
 """The values of each setting, as RKE2 passes them to its flags."""

@@ -13,15 +13,14 @@ A misplaced secret that has the expected form cannot be recognized. Examples are
 the value of `cni` or after a path, and text that starts with a slash in place of a path.
 """
 
-from __future__ import annotations
-
 import hashlib
 import hmac
 import re
 import secrets
+from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass, field
 from ipaddress import ip_interface
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from rke2_acceptance.cluster.queries.results import excerpt
 from rke2_acceptance.cluster.queries.secrets import (
@@ -32,11 +31,7 @@ from rke2_acceptance.cluster.queries.secrets import (
 from rke2_acceptance.common.messages.plain_values import ORDINARY_NAME
 from rke2_acceptance.components.nodes.private_files import is_plain_path
 from rke2_acceptance.components.nodes.setting_keys import BOOLEANS, FORMS, Form, is_credential
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable, Mapping
-
-    from rke2_acceptance.components.nodes.setting_keys import ConfigValues
+lazy from rke2_acceptance.components.nodes.setting_keys import ConfigValues
 
 # With a key that lasts only for this run, a placeholder cannot be used to guess its value.
 _DIGEST_KEY: Final = secrets.token_bytes(16)

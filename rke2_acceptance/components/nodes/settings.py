@@ -1,7 +1,5 @@
 """Access to inventory settings that a check needs but that not every cluster has."""
 
-from __future__ import annotations
-
 from rke2_acceptance.cluster.queries.findings import Finding, Fix
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
 

@@ -1,12 +1,11 @@
 """Queries of the digests of join tokens."""
 
-from __future__ import annotations
-
 import re
 from collections import Counter
+from collections.abc import Sequence
 from dataclasses import replace
 from enum import Enum, auto
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from rke2_acceptance.cluster.queries.findings import Diagnose, Finding
 from rke2_acceptance.cluster.queries.json_models import as_json
@@ -34,12 +33,8 @@ from rke2_acceptance.components.nodes.setting_values import (
     reveal_value,
 )
 from rke2_acceptance.components.nodes.startup import Startup
-
-if TYPE_CHECKING:
-    from collections.abc import Sequence
-
-    from rke2_acceptance.cluster.inventory.cluster import Node
-    from rke2_acceptance.components.nodes.startup import StartupSettings
+lazy from rke2_acceptance.cluster.inventory.cluster import Node
+lazy from rke2_acceptance.components.nodes.startup import StartupSettings
 
 PASSWD_PATH: Final = f"{DATA_DIR}/server/cred/passwd"
 SET_ASIDE_PATH: Final = f"{DATA_DIR}/server/passwd"

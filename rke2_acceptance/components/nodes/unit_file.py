@@ -1,17 +1,13 @@
 """Parses a service's unit and its environment files as systemd does. Both may contain secrets."""
 
-from __future__ import annotations
-
 import re
+from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from rke2_acceptance.cluster.queries.results import ParseError
 from rke2_acceptance.cluster.queries.secrets import without_traceback
 from rke2_acceptance.components.nodes.private_files import PrivateFile, sort_drop_ins
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator, Mapping
 
 _DROP_IN_HEADER: Final = re.compile(rb"(?m)^# (/\S*service\.d/[^/\n]+\.conf)\n")
 _QUOTED: Final = r""""(?>[^"\\]|\\.)*+"|'(?>[^'\\]|\\.)*+'"""

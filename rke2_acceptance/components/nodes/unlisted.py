@@ -4,22 +4,17 @@ Such a Node is either another machine, or an *alias*: a machine of the inventory
 again after its host name changed. An alias must not be added to the inventory.
 """
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, Final
+from collections.abc import Iterable
+from typing import Final
 
 from rke2_acceptance.cluster.inventory.cluster import Role
 from rke2_acceptance.cluster.queries.finding_codes import FindingCode
 from rke2_acceptance.cluster.queries.findings import Fix, PermanentFinding
 from rke2_acceptance.common.findings.repairs import Effect
 from rke2_acceptance.common.messages.text import sanitize
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable
-
-    from rke2_acceptance.cluster.inventory.cluster import Cluster, Node
-    from rke2_acceptance.cluster.queries.findings import Findings, Hint
-    from rke2_acceptance.cluster.queries.kube.nodes import NodeList, RegisteredNode
+lazy from rke2_acceptance.cluster.inventory.cluster import Cluster, Node
+lazy from rke2_acceptance.cluster.queries.findings import Findings, Hint
+lazy from rke2_acceptance.cluster.queries.kube.nodes import NodeList, RegisteredNode
 
 _MAX_TEXT_LENGTH: Final = 80
 

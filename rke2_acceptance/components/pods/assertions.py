@@ -1,8 +1,8 @@
 """Assertions about the kubernetes client's pods, by the rules that drills and health also use."""
 
-from __future__ import annotations
+from collections.abc import Iterable
 
-from typing import TYPE_CHECKING
+lazy from kubernetes.client import V1Pod
 
 from rke2_acceptance.cluster.queries.findings import require_no_findings
 from rke2_acceptance.cluster.queries.kube.pods import parse_selected_pods
@@ -12,14 +12,8 @@ from rke2_acceptance.components.pods.system_components import (
     check_pods_ready,
     format_pod_state,
 )
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable
-
-    from kubernetes.client import V1Pod
-
-    from rke2_acceptance.cluster.inventory.cluster import Cluster, Node
-    from rke2_acceptance.cluster.queries.kube.pods import Pod
+lazy from rke2_acceptance.cluster.inventory.cluster import Cluster, Node
+lazy from rke2_acceptance.cluster.queries.kube.pods import Pod
 
 
 def assert_pods_ready(pods: Iterable[V1Pod], name: str) -> None:

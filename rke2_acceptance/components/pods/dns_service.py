@@ -1,20 +1,15 @@
 """Finds the cluster's DNS Service by the address that pods use, whatever its name is."""
 
-from __future__ import annotations
-
+from collections.abc import Collection, Iterable, Sequence
 from contextlib import suppress
 from ipaddress import IPv4Network, IPv6Network, ip_address, ip_network
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from rke2_acceptance.cluster.queries.results import ParseError
-
-if TYPE_CHECKING:
-    from collections.abc import Collection, Iterable, Sequence
-
-    from rke2_acceptance.cluster.inventory.access import IpAddress
-    from rke2_acceptance.cluster.inventory.cluster import Cluster
-    from rke2_acceptance.cluster.queries.kube.nodes import RegisteredNode
-    from rke2_acceptance.cluster.queries.kube.services import Service
+lazy from rke2_acceptance.cluster.inventory.access import IpAddress
+lazy from rke2_acceptance.cluster.inventory.cluster import Cluster
+lazy from rke2_acceptance.cluster.queries.kube.nodes import RegisteredNode
+lazy from rke2_acceptance.cluster.queries.kube.services import Service
 
 DNS_PORT: Final = 53
 # Without `cluster-dns`, RKE2 uses the tenth address of each range of Services.

@@ -1,18 +1,12 @@
 """Checks that no static pod of the control plane is in a restart loop (gate C.4)."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
-
 from rke2_acceptance.cluster.queries.findings import Diagnose, Finding, Level
 from rke2_acceptance.components.pods.restart_loops import RestartLoops
-
-if TYPE_CHECKING:
-    from rke2_acceptance.cluster.queries.findings import Findings
-    from rke2_acceptance.cluster.queries.kube.nodes import NodeList
-    from rke2_acceptance.cluster.queries.kube.pods import Pods
-    from rke2_acceptance.cluster.queries.polling import Wait
-    from rke2_acceptance.components.pods.restart_loops import WasDisrupted
+lazy from rke2_acceptance.cluster.queries.findings import Findings
+lazy from rke2_acceptance.cluster.queries.kube.nodes import NodeList
+lazy from rke2_acceptance.cluster.queries.kube.pods import Pods
+lazy from rke2_acceptance.cluster.queries.polling import Wait
+lazy from rke2_acceptance.components.pods.restart_loops import WasDisrupted
 
 
 def check_static_pods_stay_up(

@@ -4,12 +4,11 @@ The parser gives the same results as `ansible-inventory`, but also works in a re
 Ansible.
 """
 
-from __future__ import annotations
-
 import re
+from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass, field, replace
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
 from rke2_acceptance.cluster.queries.findings import (
     Diagnose,
@@ -43,11 +42,7 @@ from rke2_acceptance.components.preconditions.ssh_jump import (
     parse_jump_host,
     query_effective_ssh_arguments,
 )
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator, Mapping
-
-    from rke2_acceptance.cluster.inventory.cluster import Cluster
+lazy from rke2_acceptance.cluster.inventory.cluster import Cluster
 
 Variables = dict[str, Any]
 _ALL_GROUP: Final = "all"

@@ -3,13 +3,12 @@
 Plain `git status` is not enough, because it hides changes to files marked "assume unchanged".
 """
 
-from __future__ import annotations
-
 import re
+from collections.abc import Callable, Iterable
 from dataclasses import dataclass, replace
 from functools import partial
 from pathlib import PurePosixPath
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
 from rke2_acceptance.cluster.queries.findings import (
     Diagnose,
@@ -54,13 +53,9 @@ from rke2_acceptance.components.preconditions.finding_helpers import (
     build_missing_setting_finding,
     truncate_detail_lines,
 )
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable
-
-    from rke2_acceptance.cluster.inventory.cluster import Cluster
-    from rke2_acceptance.cluster.queries.requests import CommandResult, HostCommand, Result
-    from rke2_acceptance.common.findings.attestations import Attestation
+lazy from rke2_acceptance.cluster.inventory.cluster import Cluster
+lazy from rke2_acceptance.cluster.queries.requests import CommandResult, HostCommand, Result
+lazy from rke2_acceptance.common.findings.attestations import Attestation
 
 # The reviewed branch as last fetched. The full name keeps a branch or tag from shadowing it.
 REVIEWED_REF = "refs/remotes/origin/main"

@@ -1,9 +1,7 @@
 """Helpers for building findings, shared by the gates of phase 0."""
 
-from __future__ import annotations
-
 import re
-from typing import TYPE_CHECKING
+from collections.abc import Sequence
 
 from rke2_acceptance.cluster.queries.finding_codes import FindingCode
 from rke2_acceptance.cluster.queries.findings import Finding, Fix
@@ -11,12 +9,8 @@ from rke2_acceptance.cluster.queries.results import excerpt
 from rke2_acceptance.common.findings.repairs import Effect
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.common.messages.text import format_omitted
-
-if TYPE_CHECKING:
-    from collections.abc import Sequence
-
-    from rke2_acceptance.cluster.inventory.cluster import Cluster
-    from rke2_acceptance.cluster.queries.requests import CommandResult
+lazy from rke2_acceptance.cluster.inventory.cluster import Cluster
+lazy from rke2_acceptance.cluster.queries.requests import CommandResult
 
 _MAX_DETAIL_LINES = 5
 # This matches only Python's words and a name, because Ansible's other errors may quote a secret.

@@ -1,11 +1,10 @@
 """Check that the network settings are consistent and match Ansible's variables (gate 0.7)."""
 
-from __future__ import annotations
-
 import re
+from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
+from ipaddress import IPv4Network
 from itertools import combinations
-from typing import TYPE_CHECKING
 
 import yaml
 
@@ -25,12 +24,7 @@ from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.common.workstation.yaml_loader import YAML_ERRORS, compose_yaml
 from rke2_acceptance.components.nodes.settings import require_setting
 from rke2_acceptance.components.preconditions.finding_helpers import build_missing_setting_finding
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator, Mapping
-    from ipaddress import IPv4Network
-
-    from rke2_acceptance.cluster.inventory.cluster import Cluster
+lazy from rke2_acceptance.cluster.inventory.cluster import Cluster
 
 type VariableValue = str | tuple[str, ...]
 """The literal value of a variable: a string or a list of strings."""

@@ -1,12 +1,11 @@
 """Finds the kubeconfigs and etcd snapshots that a transfer has left in /tmp (gate E.0)."""
 
-from __future__ import annotations
-
 import re
 import shlex
+from collections.abc import Mapping
 from functools import partial
 from pathlib import PurePosixPath
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from rke2_acceptance.cluster.queries.findings import Finding, Findings, Fix, combine_findings
 from rke2_acceptance.cluster.queries.host import files
@@ -19,12 +18,8 @@ from rke2_acceptance.cluster.queries.results import (
     require_success,
     value_or_unknown,
 )
-
-if TYPE_CHECKING:
-    from collections.abc import Mapping
-
-    from rke2_acceptance.cluster.inventory.cluster import Cluster
-    from rke2_acceptance.cluster.queries.query import Observer, Query
+lazy from rke2_acceptance.cluster.inventory.cluster import Cluster
+lazy from rke2_acceptance.cluster.queries.query import Observer, Query
 
 _TMP_DIRECTORY: Final = "/tmp"  # noqa: S108
 _KUBECONFIG_NAMES: Final = frozenset({"rke2-admin-kubeconfig", "rke2.yaml"})

@@ -9,13 +9,12 @@ and are therefore not used, and an interrupted snapshot looks like any other. Th
 of the VM configuration has a Unix time, and a `snapstate` if the snapshot is incomplete.
 """
 
-from __future__ import annotations
-
 import re
+from collections.abc import Callable
 from dataclasses import dataclass, replace
 from datetime import UTC, datetime
 from functools import partial
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from rke2_acceptance.cluster.queries.finding_codes import FindingCode
 from rke2_acceptance.cluster.queries.findings import (
@@ -49,14 +48,10 @@ from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.common.messages.text import join_abbreviated
 from rke2_acceptance.components.nodes import identity
 from rke2_acceptance.components.preconditions.finding_helpers import truncate_detail_lines
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    from rke2_acceptance.cluster.inventory.cluster import Cluster, Limits, ProxmoxNode, Vm
-    from rke2_acceptance.cluster.queries.host.clocks import Skew
-    from rke2_acceptance.cluster.queries.requests import CommandResult, Result
-    from rke2_acceptance.common.findings.attestations import Attestation
+lazy from rke2_acceptance.cluster.inventory.cluster import Cluster, Limits, ProxmoxNode, Vm
+lazy from rke2_acceptance.cluster.queries.host.clocks import Skew
+lazy from rke2_acceptance.cluster.queries.requests import CommandResult, Result
+lazy from rke2_acceptance.common.findings.attestations import Attestation
 
 SERVER_DATA_DIRECTORY = "/var/lib/rancher/rke2/server"
 _ATTEST_HINT = Hint(

@@ -3,20 +3,15 @@
 `ssh -G` alone is not enough: it does not interpret a ProxyCommand, and a rehearsal may have no ssh.
 """
 
-from __future__ import annotations
-
 import re
 import shlex
+from collections.abc import Iterator
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from rke2_acceptance.cluster.queries.requests import WORKSTATION, CommandResult, HostCommand
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
-
-    from rke2_acceptance.cluster.inventory.cluster import Cluster
-    from rke2_acceptance.cluster.queries.query import Query
+lazy from rke2_acceptance.cluster.inventory.cluster import Cluster
+lazy from rke2_acceptance.cluster.queries.query import Query
 
 # The options of ssh(1) that take a value.
 _OPTIONS_WITH_VALUE: Final = frozenset("BbcDEeFIiJLlmOopPQRSWw")

@@ -1,11 +1,10 @@
 """Check the join token file on the workstation without reading the token itself (gate 0.4)."""
 
-from __future__ import annotations
-
 import re
+from collections.abc import Iterator
 from dataclasses import dataclass
 from functools import partial
-from typing import TYPE_CHECKING, NamedTuple
+from typing import NamedTuple
 
 from rke2_acceptance.cluster.queries.findings import Finding, Findings, Fix, Hint, combine_findings
 from rke2_acceptance.cluster.queries.host import files
@@ -31,9 +30,6 @@ from rke2_acceptance.common.findings.causes import Cause
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.components.preconditions.checkouts import CheckoutLocation
 from rke2_acceptance.components.preconditions.finding_helpers import build_missing_setting_finding
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
 
 _GREP_COUNT_PATTERN = re.compile(r"\s*(\d{1,9})\n?", re.ASCII)
 _WC_COUNTS_PATTERN = re.compile(r"\s*(?P<lines>\d{1,9})\s+(?P<bytes>\d{1,9})\n?", re.ASCII)

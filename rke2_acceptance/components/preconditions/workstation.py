@@ -1,9 +1,7 @@
 """Check the workstation's Ansible version and its SSH access to the first server (gate 0.9)."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from rke2_acceptance.cluster.queries.findings import Findings, check_all, combine_findings
 from rke2_acceptance.cluster.queries.host.files import quote_path
@@ -18,9 +16,7 @@ from rke2_acceptance.components.preconditions.bastion import (
     query_tool_version,
 )
 from rke2_acceptance.components.preconditions.finding_helpers import build_missing_setting_finding
-
-if TYPE_CHECKING:
-    from rke2_acceptance.cluster.inventory.cluster import Cluster
+lazy from rke2_acceptance.cluster.inventory.cluster import Cluster
 
 ANSIBLE_PACKAGE: Final = "ansible-core"
 

@@ -4,12 +4,12 @@ The reset gets config.yaml and the server's environment. It would miss any flag 
 or a drop-in adds.
 """
 
-from __future__ import annotations
-
 import re
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from functools import partial
-from typing import TYPE_CHECKING, Final
+from pathlib import Path
+from typing import Final
 
 from rke2_acceptance.cluster.queries.findings import Finding, Findings, Hint, check_all
 from rke2_acceptance.cluster.queries.host.machine import SERVER_DB_DIR, Machines
@@ -54,16 +54,11 @@ from rke2_acceptance.components.secrets.encryption import (
 )
 from rke2_acceptance.drills.health import DisruptionKind
 from rke2_acceptance.drills.units import check_no_leftover_units
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator, Mapping, Sequence
-    from pathlib import Path
-
-    from rke2_acceptance.cluster.inventory.cluster import Cluster, Node
-    from rke2_acceptance.cluster.queries.host.units import Unit
-    from rke2_acceptance.components.nodes.rke2 import Rke2ClusterConfig
-    from rke2_acceptance.components.restore_drill.snapshot import Snapshot
-    from rke2_acceptance.drills.context import DrillContext
+lazy from rke2_acceptance.cluster.inventory.cluster import Cluster, Node
+lazy from rke2_acceptance.cluster.queries.host.units import Unit
+lazy from rke2_acceptance.components.nodes.rke2 import Rke2ClusterConfig
+lazy from rke2_acceptance.components.restore_drill.snapshot import Snapshot
+lazy from rke2_acceptance.drills.context import DrillContext
 
 ENVIRONMENT_FILES = (
     "/etc/default/rke2-server",

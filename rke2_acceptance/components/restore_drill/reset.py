@@ -5,14 +5,13 @@ not matter, because current versions log it as an error. Earlier errors are igno
 message's prefix, which failures share.
 """
 
-from __future__ import annotations
-
 import re
+from collections.abc import Iterator
 from dataclasses import dataclass
 from enum import StrEnum
 from functools import cache
 from pathlib import Path
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from rke2_acceptance.cluster.queries.findings import Diagnose, Finding, Hint
 from rke2_acceptance.cluster.queries.host.files import is_file_missing
@@ -31,14 +30,10 @@ from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.components.restore_drill.snapshot import remove_markers
 from rke2_acceptance.drills.step import Step
 from rke2_acceptance.drills.units import DrillUnits, UnitProgress
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
-
-    from rke2_acceptance.cluster.inventory.cluster import Node
-    from rke2_acceptance.cluster.queries.log_lines import LogLine
-    from rke2_acceptance.drills.context import DrillContext
-    from rke2_acceptance.drills.units import TransientUnit
+lazy from rke2_acceptance.cluster.inventory.cluster import Node
+lazy from rke2_acceptance.cluster.queries.log_lines import LogLine
+lazy from rke2_acceptance.drills.context import DrillContext
+lazy from rke2_acceptance.drills.units import TransientUnit
 
 NODE_STATE_DIR: Final = "/var/lib/rancher/rke2-acceptance"
 MAX_OUTPUT_BYTES: Final = 2_000_000

@@ -1,9 +1,6 @@
 """The cluster reset of F6-3, which is started once and is never killed or repeated."""
 
-from __future__ import annotations
-
 import shlex
-from typing import TYPE_CHECKING
 
 from rke2_acceptance.cluster.queries.commands import RKE2
 from rke2_acceptance.cluster.queries.findings import Finding, Findings
@@ -21,11 +18,9 @@ from rke2_acceptance.components.restore_drill.reset import (
     get_reset_unit_name,
 )
 from rke2_acceptance.drills.step import StepOutcome, build_display_fields
-
-if TYPE_CHECKING:
-    from rke2_acceptance.cluster.inventory.cluster import Cluster, Node
-    from rke2_acceptance.components.restore_drill.reset import ResetRun
-    from rke2_acceptance.drills.context import DrillContext
+lazy from rke2_acceptance.cluster.inventory.cluster import Cluster, Node
+lazy from rke2_acceptance.components.restore_drill.reset import ResetRun
+lazy from rke2_acceptance.drills.context import DrillContext
 
 _MAX_LOGGED_LINES = 400
 

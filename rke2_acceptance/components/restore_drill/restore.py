@@ -4,12 +4,11 @@ An error before the cluster reset is undone. Any error after it leads to a FREEZ
 started or killed, the latch blocks other drills, and the operator is told the state.
 """
 
-from __future__ import annotations
-
 import fnmatch
+from collections.abc import Callable
 from dataclasses import replace
 from functools import partial
-from typing import TYPE_CHECKING
+from typing import Self
 
 from rke2_acceptance.cluster.queries.assertions import get_error_message
 from rke2_acceptance.cluster.queries.findings import Finding, Hint, check_all, format_findings
@@ -59,17 +58,12 @@ from rke2_acceptance.drills.placeholders import EPOCH_PLACEHOLDER
 from rke2_acceptance.drills.recovery import Recovery
 from rke2_acceptance.drills.run_drill import prove_fault
 from rke2_acceptance.drills.step import build_display_fields
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-    from typing import Self
-
-    from rke2_acceptance.cluster.inventory.cluster import Node
-    from rke2_acceptance.cluster.queries.findings import Findings
-    from rke2_acceptance.cluster.queries.host.machine import MachineIdentity
-    from rke2_acceptance.components.restore_drill.snapshot import Snapshot
-    from rke2_acceptance.drills.context import DrillContext
-    from rke2_acceptance.drills.units import ServerServices
+lazy from rke2_acceptance.cluster.inventory.cluster import Node
+lazy from rke2_acceptance.cluster.queries.findings import Findings
+lazy from rke2_acceptance.cluster.queries.host.machine import MachineIdentity
+lazy from rke2_acceptance.components.restore_drill.snapshot import Snapshot
+lazy from rke2_acceptance.drills.context import DrillContext
+lazy from rke2_acceptance.drills.units import ServerServices
 
 _FROZEN_HEADING = "FROZEN, touch nothing, do NOT retry"
 _RECOVERY_HINT = Hint(

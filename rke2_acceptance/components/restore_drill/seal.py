@@ -5,8 +5,6 @@ to move its database aside and block its server from starting. The guard is the 
 enforces this. See ADR 0014 and `seal.sh`.
 """
 
-from __future__ import annotations
-
 import hashlib
 import re
 import shlex
@@ -15,7 +13,7 @@ from dataclasses import dataclass, replace
 from functools import partial
 from math import ceil
 from pathlib import Path
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from rke2_acceptance.cluster.queries.findings import Finding, Fix
 from rke2_acceptance.cluster.queries.host.machine import SERVER_DB_DIR
@@ -27,12 +25,10 @@ from rke2_acceptance.components.nodes.restore_guard import SEAL_DIR as SEAL_DIR 
 from rke2_acceptance.components.restore_drill.reset import read_reset_functions
 from rke2_acceptance.drills.step import Step, build_display_fields
 from rke2_acceptance.drills.undo import Undo
-
-if TYPE_CHECKING:
-    from rke2_acceptance.cluster.inventory.cluster import Cluster, Node
-    from rke2_acceptance.cluster.queries.findings import Findings
-    from rke2_acceptance.drills.context import DrillContext
-    from rke2_acceptance.drills.recovery import Recovery
+lazy from rke2_acceptance.cluster.inventory.cluster import Cluster, Node
+lazy from rke2_acceptance.cluster.queries.findings import Findings
+lazy from rke2_acceptance.drills.context import DrillContext
+lazy from rke2_acceptance.drills.recovery import Recovery
 
 RESTORE_GATE: Final = "F6-3"
 """The gate whose id is in the names of the units that `seal.sh` removes."""

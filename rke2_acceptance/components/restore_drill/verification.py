@@ -4,10 +4,9 @@ A new etcd cluster ID proves nothing either way. The evidence is the markers, th
 and one cluster ID that all members share.
 """
 
-from __future__ import annotations
-
 import re
-from typing import TYPE_CHECKING, Annotated, Any, Literal
+from collections.abc import Sequence
+from typing import Annotated, Any, Literal
 
 from msgspec import Meta
 
@@ -22,16 +21,12 @@ from rke2_acceptance.cluster.queries.query import Observer, Query, query
 from rke2_acceptance.cluster.queries.results import Unknown, excerpt, parse_stdout, require_success
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.components.etcd.etcd import check_etcd_voter_on_every_server, get_member_list
-
-if TYPE_CHECKING:
-    from collections.abc import Sequence
-
-    from rke2_acceptance.cluster.inventory.cluster import Cluster, Node
-    from rke2_acceptance.cluster.queries.host.units import Unit
-    from rke2_acceptance.cluster.queries.kube.pods import PodList
-    from rke2_acceptance.components.etcd.etcd import Member, Membership
-    from rke2_acceptance.components.restore_drill.snapshot import Marker
-    from rke2_acceptance.drills.units import ServerServices
+lazy from rke2_acceptance.cluster.inventory.cluster import Cluster, Node
+lazy from rke2_acceptance.cluster.queries.host.units import Unit
+lazy from rke2_acceptance.cluster.queries.kube.pods import PodList
+lazy from rke2_acceptance.components.etcd.etcd import Member, Membership
+lazy from rke2_acceptance.components.restore_drill.snapshot import Marker
+lazy from rke2_acceptance.drills.units import ServerServices
 
 _CRICTL_PODS = (
     "sudo -n /var/lib/rancher/rke2/bin/crictl "

@@ -1,10 +1,8 @@
 """Checks that the cluster has nothing but its control plane before a restore."""
 
-from __future__ import annotations
-
 import re
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from rke2_acceptance.cluster.queries.findings import Finding, Findings, Hint, check_all
 from rke2_acceptance.cluster.queries.kube import kubectl as kube
@@ -22,10 +20,8 @@ from rke2_acceptance.cluster.queries.results import (
     value_or_unknown,
 )
 from rke2_acceptance.common.messages.text import format_first_names
-
-if TYPE_CHECKING:
-    from rke2_acceptance.cluster.inventory.cluster import Cluster, Node
-    from rke2_acceptance.cluster.queries.requests import Result
+lazy from rke2_acceptance.cluster.inventory.cluster import Cluster, Node
+lazy from rke2_acceptance.cluster.queries.requests import Result
 
 BUILT_IN_NAMESPACES: Final = frozenset({"default", "kube-node-lease", "kube-public", "kube-system"})
 """The namespaces of RKE2 v1.36 with `cni: none`, which are the four of Kubernetes itself.

@@ -9,16 +9,16 @@ runs before the bastion has a kubeconfig. Its random value is passed on standard
 saved by the suite.
 """
 
-from __future__ import annotations
-
 import json
 import re
 import shlex
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
+from datetime import datetime
 from enum import StrEnum
 from functools import partial
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
 from rke2_acceptance.cluster.queries import json_models
 from rke2_acceptance.cluster.queries.commands import KUBECTL, TLS
@@ -50,13 +50,8 @@ from rke2_acceptance.components.nodes.listeners import (
     Listeners,
     has_connection_error,
 )
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable, Mapping, Sequence
-    from datetime import datetime
-
-    from rke2_acceptance.cluster.inventory.cluster import Cluster
-    from rke2_acceptance.drills.read_only_context import StepLogger
+lazy from rke2_acceptance.cluster.inventory.cluster import Cluster
+lazy from rke2_acceptance.drills.read_only_context import StepLogger
 
 PASSED_AT_KEY: Final = "clock"
 """The log key for when a passing check (i) finished, in Unix time."""

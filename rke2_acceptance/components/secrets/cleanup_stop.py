@@ -5,12 +5,11 @@ released when the Secret is confirmed to be gone, the credential's revocation is
 encryption has been checked again (runbook G, encryption gate).
 """
 
-from __future__ import annotations
-
 import json
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, replace
 from enum import StrEnum
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
 from rke2_acceptance.cluster.queries.finding_codes import FindingCode
 from rke2_acceptance.cluster.queries.findings import (
@@ -41,11 +40,7 @@ from rke2_acceptance.components.secrets.encryption import (
     check_encryption_enabled,
 )
 from rke2_acceptance.drills.locks import DrillLocks
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable, Mapping
-
-    from rke2_acceptance.cluster.inventory.cluster import Cluster
+lazy from rke2_acceptance.cluster.inventory.cluster import Cluster
 
 CLEANUP_STOP_STEP: Final = "CLEANUP STOP"
 """The step name of CLEANUP STOP records in the apply log."""

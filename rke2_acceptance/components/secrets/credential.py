@@ -5,15 +5,14 @@ sent once and applies only to that version of the Secret. It cannot be undone, s
 logged first. The outcome is confirmed by querying the API, not taken from the response.
 """
 
-from __future__ import annotations
-
 import json
-from contextlib import nullcontext
+from collections.abc import Callable, Mapping, Sequence
+from contextlib import AbstractContextManager, nullcontext
 from dataclasses import dataclass
 from datetime import UTC, datetime
 from functools import partial
 from http import HTTPStatus
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from rke2_acceptance.cluster.queries.findings import Diagnose, Finding, Findings, Fix, Hint
 from rke2_acceptance.cluster.queries.milestones import SETTLED
@@ -53,15 +52,10 @@ from rke2_acceptance.drills.locks import DrillRefusedError
 from rke2_acceptance.drills.notes import format_notes
 from rke2_acceptance.drills.placeholders import make_placeholder
 from rke2_acceptance.drills.sandbox.manifests import describe_change_failure
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Mapping, Sequence
-    from contextlib import AbstractContextManager
-
-    from rke2_acceptance.cluster.inventory.cluster import Cluster
-    from rke2_acceptance.cluster.queries.requests import Client
-    from rke2_acceptance.common.findings.attestations import Attestation
-    from rke2_acceptance.drills.plan import PlanningClient
+lazy from rke2_acceptance.cluster.inventory.cluster import Cluster
+lazy from rke2_acceptance.cluster.queries.requests import Client
+lazy from rke2_acceptance.common.findings.attestations import Attestation
+lazy from rke2_acceptance.drills.plan import PlanningClient
 
 _DELETE_STEP = "delete an exposed Secret"
 _ACCEPTED_HTTP_STATUSES = frozenset({200, 202})

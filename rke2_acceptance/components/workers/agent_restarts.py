@@ -3,10 +3,8 @@
 The usual rule for a restart loop excuses the exits during a drill, so this counts them instead.
 """
 
-from __future__ import annotations
-
+from collections.abc import Sequence
 from datetime import UTC, datetime, timedelta
-from typing import TYPE_CHECKING
 
 from rke2_acceptance.cluster.queries.findings import Finding, Level
 from rke2_acceptance.cluster.queries.kube.pod_model import StateDetails
@@ -21,14 +19,10 @@ from rke2_acceptance.components.pods.restart_loops import (
     format_logs_hint,
 )
 from rke2_acceptance.components.pods.system_components import CILIUM_AGENT, select_pods
-
-if TYPE_CHECKING:
-    from collections.abc import Sequence
-
-    from rke2_acceptance.cluster.inventory.cluster import Node
-    from rke2_acceptance.cluster.queries.findings import Findings
-    from rke2_acceptance.cluster.queries.kube.pods import Pod
-    from rke2_acceptance.cluster.queries.query import Observer
+lazy from rke2_acceptance.cluster.inventory.cluster import Node
+lazy from rke2_acceptance.cluster.queries.findings import Findings
+lazy from rke2_acceptance.cluster.queries.kube.pods import Pod
+lazy from rke2_acceptance.cluster.queries.query import Observer
 
 
 def check_agent_restarts(

@@ -1,10 +1,9 @@
 """Evaluates a background `kubectl drain`, and which pods it evicts and leaves behind (W-1)."""
 
-from __future__ import annotations
-
 import re
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from msgspec import convert
 
@@ -33,15 +32,11 @@ from rke2_acceptance.drills.units import (
     build_transient_unit_request,
     read_transient_unit,
 )
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator, Mapping, Sequence
-
-    from rke2_acceptance.cluster.inventory.cluster import Node
-    from rke2_acceptance.cluster.queries.kube.model import OwnerReference
-    from rke2_acceptance.cluster.queries.kube.pods import Pod
-    from rke2_acceptance.cluster.queries.kube.workloads import Budget
-    from rke2_acceptance.cluster.queries.requests import HostCommand, Request, Result
+lazy from rke2_acceptance.cluster.inventory.cluster import Node
+lazy from rke2_acceptance.cluster.queries.kube.model import OwnerReference
+lazy from rke2_acceptance.cluster.queries.kube.pods import Pod
+lazy from rke2_acceptance.cluster.queries.kube.workloads import Budget
+lazy from rke2_acceptance.cluster.queries.requests import HostCommand, Request, Result
 
 _MAX_LISTED_PODS: Final = 3
 _MAX_TEXT_LENGTH: Final = 160

@@ -8,13 +8,12 @@ A replica that can run on no other node may stay Pending until the uncordon, if 
 has a Ready one.
 """
 
-from __future__ import annotations
-
+from collections.abc import Callable, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from functools import partial
 from math import ceil
-from typing import TYPE_CHECKING, Any, ClassVar
+from typing import Any, ClassVar
 
 from rke2_acceptance.cluster.inventory.drill_targets import find_drain_refusal, list_workload_nodes
 from rke2_acceptance.cluster.inventory.parts import Part
@@ -66,13 +65,9 @@ from rke2_acceptance.drills.safety import refuse_if
 from rke2_acceptance.drills.step import Step, StepMode, format_step_unit_glob
 from rke2_acceptance.drills.undo import Undo
 from rke2_acceptance.drills.units import UnitProgress
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Sequence
-
-    from rke2_acceptance.cluster.inventory.cluster import Cluster, Node
-    from rke2_acceptance.cluster.queries.kube.pods import Pod
-    from rke2_acceptance.drills.context import DrillContext
+lazy from rke2_acceptance.cluster.inventory.cluster import Cluster, Node
+lazy from rke2_acceptance.cluster.queries.kube.pods import Pod
+lazy from rke2_acceptance.drills.context import DrillContext
 
 _MAX_LOGGED_LINES = 400
 _IN_PROGRESS_STATES = frozenset({UnitProgress.WAITING, UnitProgress.RUNNING})

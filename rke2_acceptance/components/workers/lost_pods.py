@@ -1,9 +1,7 @@
 """Checks that the pods of a rebooted node are Ready again, there or elsewhere (W-2)."""
 
-from __future__ import annotations
-
 from collections import Counter
-from typing import TYPE_CHECKING
+from collections.abc import Iterable, Sequence
 
 from rke2_acceptance.cluster.inventory.tenants import is_tenant_namespace
 from rke2_acceptance.cluster.queries.finding_codes import FindingCode
@@ -15,13 +13,9 @@ from rke2_acceptance.common.messages.text import sanitize
 from rke2_acceptance.components.pods.placement import get_platform_namespace, is_add_on_namespace
 from rke2_acceptance.components.workers.agents import build_node_finding
 from rke2_acceptance.components.workers.drain import format_pod_names, is_task
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable, Sequence
-
-    from rke2_acceptance.cluster.inventory.cluster import Cluster, Node
-    from rke2_acceptance.cluster.queries.findings import Findings
-    from rke2_acceptance.cluster.queries.kube.pods import Pod
+lazy from rke2_acceptance.cluster.inventory.cluster import Cluster, Node
+lazy from rke2_acceptance.cluster.queries.findings import Findings
+lazy from rke2_acceptance.cluster.queries.kube.pods import Pod
 
 
 def list_ready_daemonsets(pods: Iterable[Pod]) -> frozenset[str]:

@@ -1,16 +1,11 @@
 """What the reboot drill warns about, although the runbook does not stop for it (W-2)."""
 
-from __future__ import annotations
-
 import shlex
-from typing import TYPE_CHECKING
 
 from rke2_acceptance.cluster.queries.findings import Finding, Fix, Level
 from rke2_acceptance.common.findings.repairs import Effect
 from rke2_acceptance.common.messages.text import format_count
-
-if TYPE_CHECKING:
-    from rke2_acceptance.components.control_plane.outage import NodeMounts
+lazy from rke2_acceptance.components.control_plane.outage import NodeMounts
 
 
 def list_ceph_volume_warnings(node_mounts: NodeMounts) -> list[Finding]:

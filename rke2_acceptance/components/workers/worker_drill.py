@@ -1,9 +1,8 @@
 """The base class of the worker drills, and the checks of whether their target is cordoned."""
 
-from __future__ import annotations
-
 from abc import abstractmethod
-from typing import TYPE_CHECKING, Any, ClassVar, Final
+from collections.abc import Callable, Sequence
+from typing import Any, ClassVar, Final
 
 from rke2_acceptance.cluster.inventory.drill_targets import find_reason_not_to_reboot
 from rke2_acceptance.cluster.inventory.parts import Part
@@ -35,14 +34,10 @@ from rke2_acceptance.components.pods.system_components import (
 from rke2_acceptance.components.workers.agents import build_node_finding, check_node_untainted
 from rke2_acceptance.drills.locks import DrillRefusedError
 from rke2_acceptance.drills.run_drill import Drill
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Sequence
-
-    from rke2_acceptance.cluster.inventory.cluster import Node
-    from rke2_acceptance.cluster.queries.kube.nodes import RegisteredNode
-    from rke2_acceptance.drills.availability.gaps import AllowedGap
-    from rke2_acceptance.drills.context import DrillContext
+lazy from rke2_acceptance.cluster.inventory.cluster import Node
+lazy from rke2_acceptance.cluster.queries.kube.nodes import RegisteredNode
+lazy from rke2_acceptance.drills.availability.gaps import AllowedGap
+lazy from rke2_acceptance.drills.context import DrillContext
 
 UNSCHEDULABLE_TAINT: Final = "node.kubernetes.io/unschedulable"
 POSITIONS: Final = ("first agent", "second agent")

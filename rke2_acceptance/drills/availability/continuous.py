@@ -1,11 +1,10 @@
 """Samples the API for hours, and keeps nothing but the latest state of each connection."""
 
-from __future__ import annotations
-
+from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import dataclass
 from datetime import UTC, datetime
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
 from rke2_acceptance.cluster.transport import routes
 from rke2_acceptance.cluster.transport.errors import TransportError
@@ -21,12 +20,8 @@ from rke2_acceptance.drills.availability.samples import (
     SampleState,
     SampleTarget,
 )
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    from rke2_acceptance.cluster.transport.remote_client import RemoteClient
-    from rke2_acceptance.drills.availability.sampler import Probe
+lazy from rke2_acceptance.cluster.transport.remote_client import RemoteClient
+lazy from rke2_acceptance.drills.availability.sampler import Probe
 
 _REPEAT_SECONDS: Final = 60.0
 """How often an unchanged state is logged again, which bounds what a killed run leaves unknown."""

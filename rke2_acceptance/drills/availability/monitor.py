@@ -1,19 +1,14 @@
 """Runs the sampler around one drill: checks the baseline, marks events and logs the results."""
 
-from __future__ import annotations
-
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Any, Protocol
+from typing import Any, Protocol
 
 from rke2_acceptance.drills.availability.timeline import TimelineMark, render_timeline_svg
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator, Sequence
-
-    from rke2_acceptance.drills.availability.gaps import AllowedGap, Availability
-    from rke2_acceptance.drills.availability.sampler import Sampler
-    from rke2_acceptance.drills.availability.samples import RecordSink
+lazy from rke2_acceptance.drills.availability.gaps import AllowedGap, Availability
+lazy from rke2_acceptance.drills.availability.sampler import Sampler
+lazy from rke2_acceptance.drills.availability.samples import RecordSink
 
 
 class SampleStore(Protocol):

@@ -1,20 +1,15 @@
 """The manifests of the Kubernetes objects that a sandbox creates."""
 
-from __future__ import annotations
-
 import json
+from collections.abc import Iterable
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
 from rke2_acceptance.cluster.queries.kube import objects
 from rke2_acceptance.cluster.queries.kube.model import Object, decode, require_fields
 from rke2_acceptance.cluster.queries.ownership import build_ownership_labels
 from rke2_acceptance.cluster.queries.requests import HttpResponse, KubeChange, Result
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable
-
-    from rke2_acceptance.cluster.inventory.cluster import Ceph, Cluster, Label
+lazy from rke2_acceptance.cluster.inventory.cluster import Ceph, Cluster, Label
 
 CONTAINER_NAME: Final = "trial"
 """The name of the only container in each pod."""

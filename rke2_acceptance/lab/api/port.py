@@ -1,18 +1,13 @@
 """A port on loopback that leads to the simulated API, for a workstation that has a kubeconfig."""
 
-from __future__ import annotations
-
 import asyncio
 import socket
-from typing import TYPE_CHECKING
 
 from rke2_acceptance.cluster.inventory.access import Endpoint
 from rke2_acceptance.lab.model.provision import render_admin_kubeconfig
 from rke2_acceptance.lab.model.world import API_PORT, TcpOutcome
-
-if TYPE_CHECKING:
-    from rke2_acceptance.lab.api.tls_server import ApiTlsServer
-    from rke2_acceptance.lab.model.world import WorldProvider
+lazy from rke2_acceptance.lab.api.tls_server import ApiTlsServer
+lazy from rke2_acceptance.lab.model.world import WorldProvider
 
 
 class ApiPort:

@@ -1,15 +1,17 @@
 """The HTTPS server in front of the simulated API servers, with the WebSocket of exec requests."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import json
+import socket
 import ssl
 import tempfile
+from collections.abc import Callable
 from http import HTTPStatus
 from importlib import import_module
-from typing import TYPE_CHECKING
+from pathlib import Path
+
+lazy from aiohttp import web
 
 from rke2_acceptance.lab.api import protocol, server
 from rke2_acceptance.lab.api import server as apiserver
@@ -32,18 +34,10 @@ from rke2_acceptance.lab.components.pods.in_container import (
 from rke2_acceptance.lab.model.pki import ClientIdentity, parse_client_identity
 from rke2_acceptance.lab.shell.interpreter import Shell
 from rke2_acceptance.lab.shell.streams import Streams
-
-if TYPE_CHECKING:
-    import socket
-    from collections.abc import Callable
-    from pathlib import Path
-
-    from aiohttp import web
-
-    from rke2_acceptance.lab.api.objects import KubeObject
-    from rke2_acceptance.lab.command_log import CommandLog
-    from rke2_acceptance.lab.model.host import Host
-    from rke2_acceptance.lab.model.world import World, WorldProvider
+lazy from rke2_acceptance.lab.api.objects import KubeObject
+lazy from rke2_acceptance.lab.command_log import CommandLog
+lazy from rke2_acceptance.lab.model.host import Host
+lazy from rke2_acceptance.lab.model.world import World, WorldProvider
 
 _EXEC_SUBPROTOCOLS = ("v5.channel.k8s.io", "v4.channel.k8s.io")
 _STDOUT_CHANNEL, _STDERR_CHANNEL, _STATUS_CHANNEL = b"\1", b"\2", b"\3"
@@ -160,7 +154,6 @@ class ApiTlsServer:
         """Return the HTTP server for the host's Kubernetes API, creating it on first use."""
         if host_name not in self._servers:
             # Importing aiohttp takes as long as starting the rest of the lab, so it is deferred.
-            from aiohttp import web  # noqa: PLC0415
 
             async def handle(request: web.BaseRequest) -> web.StreamResponse:
                 try:
@@ -221,8 +214,6 @@ class ApiTlsServer:
         self, host: Host, request: web.BaseRequest, target: RequestTarget, rules: list[ApiFaultRule]
     ) -> web.StreamResponse:
         """Run a command in a pod over a WebSocket, and write it to the command log."""
-        from aiohttp import web  # noqa: PLC0415
-
         shell = Shell.login(self._world_provider.world, host, host.machine.user)
         pod = _require_exec_pod(shell.world, host, target, request.headers.get("Upgrade", ""))
         socket = web.WebSocketResponse(protocols=_EXEC_SUBPROTOCOLS)
@@ -244,8 +235,6 @@ class ApiTlsServer:
         self, request: web.BaseRequest, api_response: ApiResponse, rules: list[ApiFaultRule]
     ) -> web.StreamResponse:
         """Send the HTTP response, truncating or slowing it if a fault rule requires that."""
-        from aiohttp import web  # noqa: PLC0415
-
         body = api_response.body.encode()
         headers = {
             "Audit-Id": self._world_provider.world.seed.derive_uuid("audit", request.path_qs),

@@ -1,17 +1,13 @@
 """The network plugins: their node agents, and the address ranges that they give to pods."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from ipaddress import ip_network
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from rke2_acceptance.cluster.inventory.parts import Cni
 from rke2_acceptance.lab.api.objects import has_labels
-
-if TYPE_CHECKING:
-    from rke2_acceptance.lab.api.objects import KubeObject
-    from rke2_acceptance.lab.model.layout import Layout
+lazy from rke2_acceptance.lab.api.objects import KubeObject
+lazy from rke2_acceptance.lab.model.layout import Layout
 
 # These are the defaults of kube-controller-manager's --node-cidr-mask-size options.
 _NODE_PREFIX_LENGTHS: Final = {4: 24, 6: 64}

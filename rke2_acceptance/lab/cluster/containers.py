@@ -1,10 +1,10 @@
 """Containers, each simulated as a separate host with the files of its image."""
 
-from __future__ import annotations
-
+import asyncio
 import shlex
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Any
+from datetime import datetime
+from typing import Any
 
 from rke2_acceptance.lab.api.objects import KubeObject, get_object_key
 from rke2_acceptance.lab.api.selectors import get_nested_field
@@ -13,12 +13,7 @@ from rke2_acceptance.lab.cluster.networking import get_dns_search_domains
 from rke2_acceptance.lab.model.filesystem import FileSystem
 from rke2_acceptance.lab.model.host import Host
 from rke2_acceptance.lab.model.layout import Machine, MachineRole
-
-if TYPE_CHECKING:
-    import asyncio
-    from datetime import datetime
-
-    from rke2_acceptance.lab.model.world import World
+lazy from rke2_acceptance.lab.model.world import World
 
 _DEFAULT_PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 # The program that dispatches to the functions in an image's `container_programs`.

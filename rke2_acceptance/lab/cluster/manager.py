@@ -1,10 +1,8 @@
 """Dispatches object changes to the scheduler, kubelets and controllers, without polling."""
 
-from __future__ import annotations
-
 from collections import defaultdict
+from collections.abc import Callable
 from functools import partial
-from typing import TYPE_CHECKING
 
 from rke2_acceptance.cluster.inventory.parts import Cni
 from rke2_acceptance.lab.api.objects import KubeObject, get_object_key, has_labels, is_terminating
@@ -24,12 +22,8 @@ from rke2_acceptance.lab.components.ceph import volumes
 from rke2_acceptance.lab.components.nodes import taints
 from rke2_acceptance.lab.components.pods import services
 from rke2_acceptance.lab.components.rolls import upgrade_controller
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    from rke2_acceptance.lab.model.host import Host
-    from rke2_acceptance.lab.model.world import World
+lazy from rke2_acceptance.lab.model.host import Host
+lazy from rke2_acceptance.lab.model.world import World
 
 
 class ClusterManager:

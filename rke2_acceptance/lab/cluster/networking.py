@@ -1,11 +1,8 @@
 """The network as a pod sees it: connections through Services and NetworkPolicies, and DNS."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from datetime import datetime
 from enum import Enum, auto
-from typing import TYPE_CHECKING
 
 from rke2_acceptance.cluster.inventory.parts import Cni
 from rke2_acceptance.lab.api.objects import KubeObject, ObjectStore, has_labels
@@ -18,9 +15,7 @@ from rke2_acceptance.lab.cluster.pod_index import (
 )
 from rke2_acceptance.lab.components.network.state import POD_MTU, SMALL_PACKET
 from rke2_acceptance.lab.model.host import LinkState
-
-if TYPE_CHECKING:
-    from rke2_acceptance.lab.model.world import World
+lazy from rke2_acceptance.lab.model.world import World
 
 _LOOPBACK = "127.0.0.1"
 _API_SERVICE_PORT = 443

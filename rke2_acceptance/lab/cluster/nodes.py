@@ -1,9 +1,5 @@
 """Updates of a node's Ready condition, its taints and the readiness of its pods."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
-
 from rke2_acceptance.cluster.inventory.parts import Cni
 from rke2_acceptance.lab.api.objects import (
     CNI_NOT_INITIALIZED_MESSAGE,
@@ -16,10 +12,8 @@ from rke2_acceptance.lab.cluster.pod_index import is_pod_finished
 from rke2_acceptance.lab.cluster.work_queue import schedule_action
 from rke2_acceptance.lab.components.nodes import taints
 from rke2_acceptance.lab.model.phase import Phase
-
-if TYPE_CHECKING:
-    from rke2_acceptance.lab.api.objects import KubeObject, ObjectStore
-    from rke2_acceptance.lab.model.world import World
+lazy from rke2_acceptance.lab.api.objects import KubeObject, ObjectStore
+lazy from rke2_acceptance.lab.model.world import World
 
 FLAP_DETECTION_SECONDS = 1.5
 """How long a flapping node must be watched for its transition time to change for certain.

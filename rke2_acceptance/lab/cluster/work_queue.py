@@ -1,15 +1,10 @@
 """The controllers' queue of delayed actions, which run only while the API is available."""
 
-from __future__ import annotations
-
+from collections.abc import Callable, Hashable
 from functools import partial
-from typing import TYPE_CHECKING
 
-if TYPE_CHECKING:
-    from collections.abc import Callable, Hashable
-
-    from rke2_acceptance.lab.model.host import Host
-    from rke2_acceptance.lab.model.world import World
+lazy from rke2_acceptance.lab.model.host import Host
+lazy from rke2_acceptance.lab.model.world import World
 
 
 class WorkQueue:

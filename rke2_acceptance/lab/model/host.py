@@ -1,24 +1,19 @@
 """One machine's state: units, processes, background jobs, files, addresses and clock."""
 
-from __future__ import annotations
-
+import asyncio
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
+from datetime import datetime
 from enum import Enum, auto
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import yaml
 
 from rke2_acceptance.common.workstation.yaml_loader import load_yaml
 from rke2_acceptance.lab.model.filesystem import FileError
 from rke2_acceptance.lab.model.versions import Rke2Installation
-
-if TYPE_CHECKING:
-    import asyncio
-    from datetime import datetime
-
-    from rke2_acceptance.lab.model.filesystem import FileSystem, SharedDirectory
-    from rke2_acceptance.lab.model.layout import Machine
+lazy from rke2_acceptance.lab.model.filesystem import FileSystem, SharedDirectory
+lazy from rke2_acceptance.lab.model.layout import Machine
 
 _CONFIG_PATH = "/etc/rancher/rke2/config.yaml"
 

@@ -1,16 +1,11 @@
 """Faults that take effect only on a later action, such as a stop, save, reset or rejoin."""
 
-from __future__ import annotations
-
+from collections.abc import Callable
 from dataclasses import dataclass, field
+from datetime import datetime
 from enum import StrEnum
-from typing import TYPE_CHECKING
 
 from rke2_acceptance.lab.api.objects import KubeObject, ObjectStore, has_labels
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-    from datetime import datetime
 
 
 class SnapshotSaveOutcome(StrEnum):

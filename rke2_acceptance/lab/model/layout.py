@@ -1,22 +1,17 @@
 """The machines, addresses and parts of the simulated cluster: the runbook's, or an inventory's."""
 
-from __future__ import annotations
-
 import hashlib
 from collections import Counter
+from collections.abc import Iterator
 from dataclasses import dataclass, field, replace
 from enum import StrEnum
 from functools import cached_property
 from ipaddress import IPv4Address, IPv4Network, IPv6Network, ip_address, ip_network
-from typing import TYPE_CHECKING
 
 from rke2_acceptance.cluster.inventory.access import Endpoint, Login, Rke2Paths
 from rke2_acceptance.cluster.inventory.cluster import Ceph, Cluster, Keepalived, Node, Role, Vm
 from rke2_acceptance.cluster.inventory.parts import DEFAULT_PARTS, LISTED_PARTS, Cni, Part
 from rke2_acceptance.lab.model.versions import get_bundled_etcd_version
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
 
 _MAX_NODES = 300
 RUNBOOK_KEEPALIVED = Keepalived(51, "eth0", 1, "/etc/keepalived/check_rke2_api.sh", 2, 3, 2)

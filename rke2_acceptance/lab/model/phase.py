@@ -1,7 +1,5 @@
 """How far the runbook has been applied in the lab."""
 
-from __future__ import annotations
-
 from enum import Enum
 
 

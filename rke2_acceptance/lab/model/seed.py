@@ -4,8 +4,6 @@ Keys, certificates, IDs and UIDs are derived from it, so all runs of a rehearsal
 cluster and nothing else has to be stored.
 """
 
-from __future__ import annotations
-
 import hashlib
 import json
 import secrets
@@ -14,10 +12,7 @@ import uuid
 from contextlib import suppress
 from dataclasses import dataclass
 from datetime import UTC, datetime
-from typing import TYPE_CHECKING
-
-if TYPE_CHECKING:
-    from pathlib import Path
+from pathlib import Path
 
 _NAME_SUFFIX_ALPHABET = "bcdfghjklmnpqrstvwxz2456789"
 

@@ -1,12 +1,13 @@
 """Transient systemd services and timers, which outlive the command that created them."""
 
-from __future__ import annotations
-
+import asyncio
 import re
 import shlex
 from contextlib import suppress
 from dataclasses import replace
-from typing import TYPE_CHECKING, Self
+from typing import Self
+
+lazy from _typeshed import ReadableBuffer
 
 from rke2_acceptance.lab.model import journal
 from rke2_acceptance.lab.model.filesystem import FileError
@@ -14,14 +15,8 @@ from rke2_acceptance.lab.model.host import Host, SystemdUnit
 from rke2_acceptance.lab.replies import USER_DRILL_UNIT
 from rke2_acceptance.lab.shell.interpreter import Shell
 from rke2_acceptance.lab.shell.streams import ShellSession, Streams
-
-if TYPE_CHECKING:
-    import asyncio
-
-    from _typeshed import ReadableBuffer
-
-    from rke2_acceptance.lab.model.host import TransientService
-    from rke2_acceptance.lab.model.world import World
+lazy from rke2_acceptance.lab.model.host import TransientService
+lazy from rke2_acceptance.lab.model.world import World
 
 _DEFAULT_PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 _EXEC_FAILED_EXIT_CODE = 203

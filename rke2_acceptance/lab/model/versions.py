@@ -1,7 +1,5 @@
 """The versions of RKE2 on one node. An upgrade changes them one layer at a time."""
 
-from __future__ import annotations
-
 import re
 from dataclasses import dataclass
 from datetime import date, datetime, timedelta

@@ -4,12 +4,11 @@ Commands and API calls read and change this state: stopping keepalived moves the
 etcd member makes its node's API not ready. Responses are computed from the state, not canned.
 """
 
-from __future__ import annotations
-
+from collections.abc import Callable
 from dataclasses import dataclass, field
 from datetime import UTC, datetime, timedelta
 from enum import Enum, auto
-from typing import TYPE_CHECKING, Protocol
+from typing import Protocol
 
 from rke2_acceptance.cluster.inventory.parts import Part
 from rke2_acceptance.lab.cluster import networking
@@ -34,21 +33,17 @@ from rke2_acceptance.lab.model.host import Host, LinkState, SshdState
 from rke2_acceptance.lab.model.injected_faults import InjectedFaults
 from rke2_acceptance.lab.model.layout import normalize_ip_address
 from rke2_acceptance.lab.model.timeline import Delays, Timeline
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    from rke2_acceptance.lab.api.objects import ObjectStore
-    from rke2_acceptance.lab.api.rules import ApiFaultRule
-    from rke2_acceptance.lab.cluster.pod_index import PodIndex
-    from rke2_acceptance.lab.cluster.work_queue import WorkQueue
-    from rke2_acceptance.lab.command_log import CommandLog
-    from rke2_acceptance.lab.components.etcd.etcd import EtcdCluster
-    from rke2_acceptance.lab.model.layout import Layout
-    from rke2_acceptance.lab.model.phase import Phase
-    from rke2_acceptance.lab.model.pki import Pki
-    from rke2_acceptance.lab.model.seed import Seed
-    from rke2_acceptance.lab.replies import CannedReply, PendingLinkCut, StderrNoise
+lazy from rke2_acceptance.lab.api.objects import ObjectStore
+lazy from rke2_acceptance.lab.api.rules import ApiFaultRule
+lazy from rke2_acceptance.lab.cluster.pod_index import PodIndex
+lazy from rke2_acceptance.lab.cluster.work_queue import WorkQueue
+lazy from rke2_acceptance.lab.command_log import CommandLog
+lazy from rke2_acceptance.lab.components.etcd.etcd import EtcdCluster
+lazy from rke2_acceptance.lab.model.layout import Layout
+lazy from rke2_acceptance.lab.model.phase import Phase
+lazy from rke2_acceptance.lab.model.pki import Pki
+lazy from rke2_acceptance.lab.model.seed import Seed
+lazy from rke2_acceptance.lab.replies import CannedReply, PendingLinkCut, StderrNoise
 
 KEEPALIVED_UNIT = "keepalived.service"
 SERVER_UNIT = "rke2-server.service"

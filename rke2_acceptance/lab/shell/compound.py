@@ -1,13 +1,10 @@
 """The shell's redirections and compound commands. Each takes its parts, a shell and streams."""
 
-from __future__ import annotations
-
 import asyncio
 import re
 from collections.abc import Awaitable, Callable
 from dataclasses import replace
 from functools import partial
-from typing import TYPE_CHECKING
 
 from rke2_acceptance.lab.model.filesystem import FileError
 from rke2_acceptance.lab.model.world import TcpOutcome
@@ -16,9 +13,7 @@ from rke2_acceptance.lab.shell.expansion import Word, expand_to_arguments, expan
 from rke2_acceptance.lab.shell.streams import ShellExitError, Stdin, Streams
 from rke2_acceptance.lab.tools.call import Invocation
 from rke2_acceptance.lab.tools.network import CONNECT_ERROR_MESSAGES, SYN_TIMEOUT_SECONDS
-
-if TYPE_CHECKING:
-    from rke2_acceptance.lab.shell.interpreter import Shell
+lazy from rke2_acceptance.lab.shell.interpreter import Shell
 
 Redirect = tuple[str, str, Word]
 """A redirection: the stream (`&` means stdout and stderr), the operator and the target."""

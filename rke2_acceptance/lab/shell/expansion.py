@@ -1,18 +1,13 @@
 """Expands shell words: variables, substitutions, field splitting and globs."""
 
-from __future__ import annotations
-
 import fnmatch
 import posixpath
 import re
 from collections.abc import Awaitable, Callable
 from functools import partial
-from typing import TYPE_CHECKING
 
 from rke2_acceptance.lab.shell.streams import ShellExitError, Streams
-
-if TYPE_CHECKING:
-    from rke2_acceptance.lab.shell.interpreter import Shell
+lazy from rke2_acceptance.lab.shell.interpreter import Shell
 
 WordPart = str | Callable[["Shell", Streams], Awaitable[str]]
 Word = list[tuple[WordPart, bool]]

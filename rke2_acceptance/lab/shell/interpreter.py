@@ -1,10 +1,9 @@
 """A shell process on one host, with the messages and exit statuses of `bash -c LINE`."""
 
-from __future__ import annotations
-
 import posixpath
+from collections.abc import Sequence
 from dataclasses import dataclass, field, replace
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from rke2_acceptance.lab.model.filesystem import (
     NO_SUCH_FILE,
@@ -16,14 +15,10 @@ from rke2_acceptance.lab.shell.parser import UnsupportedSyntaxError, parse_shell
 from rke2_acceptance.lab.shell.streams import ShellExitError, ShellSession, Streams
 from rke2_acceptance.lab.tools import MODELLED_PROGRAMS, run_program
 from rke2_acceptance.lab.tools.call import Invocation
-
-if TYPE_CHECKING:
-    from collections.abc import Sequence
-
-    from rke2_acceptance.lab.model.filesystem import FileEntry
-    from rke2_acceptance.lab.model.host import Host
-    from rke2_acceptance.lab.model.world import World
-    from rke2_acceptance.lab.shell.compound import ShellCommand
+lazy from rke2_acceptance.lab.model.filesystem import FileEntry
+lazy from rke2_acceptance.lab.model.host import Host
+lazy from rke2_acceptance.lab.model.world import World
+lazy from rke2_acceptance.lab.shell.compound import ShellCommand
 
 USER_PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin:/usr/games:/snap/bin"
 

@@ -4,13 +4,14 @@ Every host accepts `direct-tcpip` channels, which lead only to other simulated h
 servers and API servers run on sockets inside this process. No name is ever looked up for real.
 """
 
-from __future__ import annotations
-
 import asyncio
 import shlex
 import socket
+from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine
 from contextlib import suppress
-from typing import TYPE_CHECKING, cast
+from typing import cast
+
+lazy from asyncssh import SSHServerConnection, SSHServerProcess
 
 from rke2_acceptance.cluster.queries.preamble import (
     RELAY_COMMAND,
@@ -26,15 +27,9 @@ from rke2_acceptance.lab.shell.streams import Stdin
 from rke2_acceptance.lab.ssh.client_files import derive_ssh_key_pair
 from rke2_acceptance.lab.ssh.sshlib import asyncssh
 from rke2_acceptance.lab.tools.network import list_host_addresses
-
-if TYPE_CHECKING:
-    from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine
-
-    from asyncssh import SSHServerConnection, SSHServerProcess
-
-    from rke2_acceptance.lab.api.tls_server import ApiTlsServer
-    from rke2_acceptance.lab.command_log import CommandLog
-    from rke2_acceptance.lab.model.host import Host
+lazy from rke2_acceptance.lab.api.tls_server import ApiTlsServer
+lazy from rke2_acceptance.lab.command_log import CommandLog
+lazy from rke2_acceptance.lab.model.host import Host
 
 # OpenSSH's MaxSessions; the eleventh session of a connection is refused.
 _MAX_SESSIONS = 10

@@ -1,20 +1,14 @@
 """The interface between an emulated program and its arguments, output, host and user."""
 
-from __future__ import annotations
-
 import json
+from collections.abc import Awaitable, Callable, Collection, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, field
 from functools import cache
-from typing import TYPE_CHECKING
 
 from rke2_acceptance.lab.model.filesystem import FileError
-
-if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable, Collection, Iterator, Mapping, Sequence
-
-    from rke2_acceptance.lab.shell.interpreter import Shell
-    from rke2_acceptance.lab.shell.streams import Streams
+lazy from rke2_acceptance.lab.shell.interpreter import Shell
+lazy from rke2_acceptance.lab.shell.streams import Streams
 
 INVALID_OPTION_TEMPLATE = "{name}: invalid option -- '{letter}'"
 UNRECOGNIZED_OPTION_TEMPLATE = "{name}: unrecognized option '{flag}'"

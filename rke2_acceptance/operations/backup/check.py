@@ -1,12 +1,11 @@
 """Verifies a snapshot against a cluster: whether it is this cluster's, and what it lacks."""
 
-from __future__ import annotations
-
 import re
+from collections.abc import Generator, Iterator
 from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING, BinaryIO, Final
+from typing import BinaryIO, Final
 
 import msgspec
 
@@ -29,17 +28,13 @@ from rke2_acceptance.operations.backup.summary import (
 )
 from rke2_acceptance.records.applylog.backup import SNAPSHOT_FACT
 from rke2_acceptance.records.applylog.health.results import RESULTS, serialize_finding
-
-if TYPE_CHECKING:
-    from collections.abc import Generator, Iterator
-
-    from rke2_acceptance.cluster.queries.context import Context
-    from rke2_acceptance.cluster.queries.query import Query
-    from rke2_acceptance.components.backup.image import Progress
-    from rke2_acceptance.components.backup.saved_token import SavedToken
-    from rke2_acceptance.components.backup.verify import Verification
-    from rke2_acceptance.components.etcd.snapshot_files import StoredFile
-    from rke2_acceptance.drills.sandbox.dry_run import DryRunSandbox
+lazy from rke2_acceptance.cluster.queries.context import Context
+lazy from rke2_acceptance.cluster.queries.query import Query
+lazy from rke2_acceptance.components.backup.image import Progress
+lazy from rke2_acceptance.components.backup.saved_token import SavedToken
+lazy from rke2_acceptance.components.backup.verify import Verification
+lazy from rke2_acceptance.components.etcd.snapshot_files import StoredFile
+lazy from rke2_acceptance.drills.sandbox.dry_run import DryRunSandbox
 
 _IDENTITY: Final = "backup.identity"
 _LOSSES: Final = "backup.losses"

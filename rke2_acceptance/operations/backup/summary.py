@@ -1,9 +1,8 @@
 """Reduces a verification to the summary that is shown and recorded."""
 
-from __future__ import annotations
-
+from collections.abc import Mapping, Sequence
 from itertools import islice
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from rke2_acceptance.components.backup.contents import clean_name
 from rke2_acceptance.components.backup.verify import TITLES
@@ -14,13 +13,9 @@ from rke2_acceptance.records.applylog.backup import (
     SnapshotNode,
     SnapshotSummary,
 )
-
-if TYPE_CHECKING:
-    from collections.abc import Mapping, Sequence
-
-    from rke2_acceptance.cluster.queries.findings import Finding
-    from rke2_acceptance.components.backup.losses import Losses
-    from rke2_acceptance.components.backup.verify import Verification
+lazy from rke2_acceptance.cluster.queries.findings import Finding
+lazy from rke2_acceptance.components.backup.losses import Losses
+lazy from rke2_acceptance.components.backup.verify import Verification
 
 _MAX_RESOURCES: Final = 1000
 

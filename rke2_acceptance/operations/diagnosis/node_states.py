@@ -1,11 +1,9 @@
 """Measures which nodes run and which of them serve, for the rules about starts and stops."""
 
-from __future__ import annotations
-
+from collections.abc import Callable, Hashable, Iterable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from functools import partial
-from typing import TYPE_CHECKING
 
 from rke2_acceptance.cluster.inventory.cluster import Role
 from rke2_acceptance.cluster.queries.host.units import Units
@@ -16,14 +14,10 @@ from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.components.etcd.members import EtcdMetrics
 from rke2_acceptance.components.etcd.start_hazards import ServerStarts
 from rke2_acceptance.operations.disruption.control_plane import check_api_server_ready
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Hashable, Iterable, Mapping, Sequence
-
-    from rke2_acceptance.cluster.inventory.cluster import Node
-    from rke2_acceptance.cluster.queries.context import Context
-    from rke2_acceptance.cluster.queries.host.units import Unit
-    from rke2_acceptance.cluster.queries.query import Query
+lazy from rke2_acceptance.cluster.inventory.cluster import Node
+lazy from rke2_acceptance.cluster.queries.context import Context
+lazy from rke2_acceptance.cluster.queries.host.units import Unit
+lazy from rke2_acceptance.cluster.queries.query import Query
 
 
 def ask_each[K: Hashable, T](

@@ -1,9 +1,8 @@
 """Finds out which premises of repairs hold. A premise that is unknown is absent from a result."""
 
-from __future__ import annotations
-
 import re
-from typing import TYPE_CHECKING, Final
+from collections.abc import Sequence
+from typing import Final
 
 from rke2_acceptance.cluster.inventory.parts import Cni
 from rke2_acceptance.cluster.queries.kube import objects
@@ -16,13 +15,9 @@ from rke2_acceptance.components.cilium.release import (
     parse_cilium_config,
 )
 from rke2_acceptance.components.nodes.start_rules.host_facts import APPARMOR_SWITCH, SELINUX_SWITCH
-
-if TYPE_CHECKING:
-    from collections.abc import Sequence
-
-    from rke2_acceptance.cluster.inventory.cluster import Node
-    from rke2_acceptance.cluster.queries.context import Context
-    from rke2_acceptance.components.nodes.start_rules.host_facts import HostFacts
+lazy from rke2_acceptance.cluster.inventory.cluster import Node
+lazy from rke2_acceptance.cluster.queries.context import Context
+lazy from rke2_acceptance.components.nodes.start_rules.host_facts import HostFacts
 
 _DEBIAN_FAMILY: Final = re.compile(r"Ubuntu|Debian")
 _RED_HAT_FAMILY: Final = re.compile(r"Red Hat|Rocky|AlmaLinux|CentOS|Oracle Linux|Fedora")

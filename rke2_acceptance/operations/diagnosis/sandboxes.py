@@ -1,9 +1,8 @@
 """Finds the pods that a broken CNI holds up. Only their events say so, and not their status."""
 
-from __future__ import annotations
-
 import re
-from typing import TYPE_CHECKING, Final
+from collections.abc import Iterable, Iterator, Sequence
+from typing import Final
 
 from rke2_acceptance.cluster.queries.context import node_cause
 from rke2_acceptance.cluster.queries.findings import Finding, Fix, declare_steps
@@ -21,13 +20,9 @@ from rke2_acceptance.common.findings.catalog.policy import Policy
 from rke2_acceptance.common.findings.repairs import Effect
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.operations.diagnosis.causes import workload_cause
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator, Sequence
-
-    from rke2_acceptance.cluster.queries.context import Context
-    from rke2_acceptance.cluster.queries.kube.events import Event
-    from rke2_acceptance.cluster.queries.kube.pods import PodSummary
+lazy from rke2_acceptance.cluster.queries.context import Context
+lazy from rke2_acceptance.cluster.queries.kube.events import Event
+lazy from rke2_acceptance.cluster.queries.kube.pods import PodSummary
 
 _SANDBOX_REASONS: Final = frozenset({"FailedCreatePodSandBox", "FailedKillPod"})
 CREATING_REASONS: Final = frozenset({"ContainerCreating", "PodInitializing"})

@@ -1,11 +1,10 @@
 """The card for servers that form several etcd clusters: what each one holds, and what to do."""
 
-from __future__ import annotations
-
 import math
 import re
+from collections.abc import Iterator, Sequence
 from datetime import UTC, datetime
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from rke2_acceptance.cluster.queries.findings import declare_steps
 from rke2_acceptance.cluster.queries.kube.kubectl import (
@@ -29,15 +28,11 @@ from rke2_acceptance.components.etcd.members import EtcdMetrics
 from rke2_acceptance.components.etcd.status import EtcdStatus
 from rke2_acceptance.components.nodes.installation import Installation
 from rke2_acceptance.components.nodes.journal import parse_journal
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator, Sequence
-
-    from rke2_acceptance.cluster.inventory.cluster import Node
-    from rke2_acceptance.cluster.queries.context import Context
-    from rke2_acceptance.cluster.queries.findings import Finding
-    from rke2_acceptance.cluster.queries.query import Query
-    from rke2_acceptance.components.etcd.clusters import RunningCluster
+lazy from rke2_acceptance.cluster.inventory.cluster import Node
+lazy from rke2_acceptance.cluster.queries.context import Context
+lazy from rke2_acceptance.cluster.queries.findings import Finding
+lazy from rke2_acceptance.cluster.queries.query import Query
+lazy from rke2_acceptance.components.etcd.clusters import RunningCluster
 
 _MAX_TEXT_LENGTH: Final = 200
 _MAX_NAMES: Final = 3

@@ -1,11 +1,10 @@
 """Rules on the cluster's state. What they find is the cause of failures that logs only describe."""
 
-from __future__ import annotations
-
 import re
 from collections import Counter
+from collections.abc import Collection, Iterator
 from contextlib import suppress
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from rke2_acceptance.cluster.inventory.parts import Cni
 from rke2_acceptance.cluster.queries.findings import Finding, Fix, Urgency
@@ -18,12 +17,8 @@ from rke2_acceptance.common.messages.text import format_count, format_first_name
 from rke2_acceptance.components.cilium.release import CONFIG_MAP_NAME, parse_cilium_config
 from rke2_acceptance.operations.diagnosis.sandboxes import CNI_AGENT
 from rke2_acceptance.procedures.rolls.version import parse_kubernetes_version
-
-if TYPE_CHECKING:
-    from collections.abc import Collection, Iterator
-
-    from rke2_acceptance.cluster.queries.context import Context
-    from rke2_acceptance.cluster.queries.kube.nodes import RegisteredNode
+lazy from rke2_acceptance.cluster.queries.context import Context
+lazy from rke2_acceptance.cluster.queries.kube.nodes import RegisteredNode
 
 VERSIONS_CAUSE: Final = "versions"
 _MAX_NAMES: Final = 3

@@ -4,10 +4,9 @@ The rules also apply to a warning, and to `Finding(str(error))`. A step for a te
 needs no effects to be printed during a restore.
 """
 
-from __future__ import annotations
-
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from rke2_acceptance.cluster.queries.findings import Fix, as_fix, reword
 from rke2_acceptance.cluster.queries.notices import build_notice
@@ -26,16 +25,6 @@ from rke2_acceptance.components.etcd.clusters import (
 )
 from rke2_acceptance.components.nodes.killall import REPLACE_KILLALL, describe_killall_danger
 from rke2_acceptance.components.nodes.restore_guard import RESTORE_NOTICE
-
-if TYPE_CHECKING:
-    from collections.abc import (
-        Collection,
-        Iterable,
-        Iterator,
-        Mapping,
-        Sequence,
-    )
-
 
 SPLIT_NOTICE: Final = build_notice(Notice.SPLIT_ETCD, END_THE_SPLIT)
 _NOT_EXAMINED: Final = Unknown("the script was not examined")

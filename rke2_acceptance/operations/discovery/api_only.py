@@ -1,12 +1,11 @@
 """Discovers a cluster through its API alone, for a run that has only a kubeconfig."""
 
-from __future__ import annotations
-
+from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import replace
 from datetime import timedelta
 from email.utils import parsedate_to_datetime
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from rke2_acceptance.cluster.inventory.cluster import Role
 from rke2_acceptance.cluster.queries.findings import Finding, Fix, Level
@@ -31,12 +30,8 @@ from rke2_acceptance.operations.discovery.nodes import build_nodes_without_login
 from rke2_acceptance.operations.health import certificate_events, detection
 from rke2_acceptance.operations.health.permissions import explain_refusal
 from rke2_acceptance.operations.health.scaling import list_autoscaled_nodes
-
-if TYPE_CHECKING:
-    from collections.abc import Sequence
-
-    from rke2_acceptance.cluster.inventory.cluster import Cluster
-    from rke2_acceptance.cluster.queries.requests import Client, Result
+lazy from rke2_acceptance.cluster.inventory.cluster import Cluster
+lazy from rke2_acceptance.cluster.queries.requests import Client, Result
 
 _PROXY_PROBE_PATH: Final = "/api/v1/nodes/rke2-acceptance-access-check/proxy/healthz"
 """Authorization comes before the lookup, so a node that does not exist answers at once."""

@@ -1,12 +1,11 @@
 """Discovers a cluster in two rounds: the login server first, and then all nodes and the API."""
 
-from __future__ import annotations
-
 import re
+from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass, replace
 from ipaddress import IPv4Network
 from pathlib import Path
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from rke2_acceptance.cluster.inventory.access import Endpoint, Login
 from rke2_acceptance.cluster.inventory.cluster import Cluster, Network, Node, Role
@@ -46,13 +45,9 @@ from rke2_acceptance.operations.discovery.nodes import (
 )
 from rke2_acceptance.operations.discovery.vip import build_config_request, find_vip, resolve_vip
 from rke2_acceptance.operations.health import detection
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator, Sequence
-
-    from rke2_acceptance.cluster.queries.kube.nodes import RegisteredNode
-    from rke2_acceptance.cluster.queries.requests import Request
-    from rke2_acceptance.cluster.transport.remote_client import RemoteClient
+lazy from rke2_acceptance.cluster.queries.kube.nodes import RegisteredNode
+lazy from rke2_acceptance.cluster.queries.requests import Request
+lazy from rke2_acceptance.cluster.transport.remote_client import RemoteClient
 
 _MAX_NAME_LENGTH: Final = 40
 _PARALLEL_COMMANDS: Final = 32

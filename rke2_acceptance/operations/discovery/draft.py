@@ -7,10 +7,10 @@ The suite therefore uses sudo on a wiped server only if the operator names the i
 machine ID matches, and the rke2-server unit exists.
 """
 
-from __future__ import annotations
-
+from collections.abc import Iterator
 from dataclasses import dataclass, replace
-from typing import TYPE_CHECKING, Final
+from pathlib import Path
+from typing import Final
 
 from rke2_acceptance.cluster.inventory.cluster import Role
 from rke2_acceptance.cluster.inventory.edits import format_machine_id_removal
@@ -21,14 +21,9 @@ from rke2_acceptance.common.messages.text import format_first_names
 from rke2_acceptance.operations.discovery.hosts import build_facts_request, read_host_facts
 from rke2_acceptance.operations.discovery.nodes import UNKNOWN_MACHINE_ID
 from rke2_acceptance.operations.discovery.storage import verify_nodes
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
-    from pathlib import Path
-
-    from rke2_acceptance.cluster.inventory.cluster import Cluster, Node
-    from rke2_acceptance.cluster.queries.findings import Finding
-    from rke2_acceptance.cluster.transport.remote_client import RemoteClient
+lazy from rke2_acceptance.cluster.inventory.cluster import Cluster, Node
+lazy from rke2_acceptance.cluster.queries.findings import Finding
+lazy from rke2_acceptance.cluster.transport.remote_client import RemoteClient
 
 _HEADER: Final = (
     "A draft for a restore, written while the Kubernetes API was down. Add any missing node.",

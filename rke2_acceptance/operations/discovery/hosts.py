@@ -1,10 +1,8 @@
 """Asks hosts which machine they are, and asks the login server for the list of nodes."""
 
-from __future__ import annotations
-
 import re
 from dataclasses import dataclass, replace
-from typing import TYPE_CHECKING, Final
+from typing import Final
 from urllib.parse import urlsplit
 
 from rke2_acceptance.cluster.inventory.access import Rke2Paths
@@ -32,11 +30,9 @@ from rke2_acceptance.components.nodes.identity import (
 from rke2_acceptance.components.nodes.setting_values import describe_value
 from rke2_acceptance.components.nodes.startup import Startup, build_startup_request
 from rke2_acceptance.operations.health.detection import parse_host, parse_path, read_paths
-
-if TYPE_CHECKING:
-    from rke2_acceptance.cluster.inventory.cluster import Cluster
-    from rke2_acceptance.cluster.queries.requests import Client, Request, Result
-    from rke2_acceptance.cluster.transport.remote_client import RemoteClient
+lazy from rke2_acceptance.cluster.inventory.cluster import Cluster
+lazy from rke2_acceptance.cluster.queries.requests import Client, Request, Result
+lazy from rke2_acceptance.cluster.transport.remote_client import RemoteClient
 
 _SEPARATOR: Final = "---"
 _COMMAND: Final = f"; echo {_SEPARATOR}; ".join(

@@ -8,13 +8,13 @@ A reported address must be an ordinary unicast address. Comparing the CA after t
 out a cloned VM in a staging cluster.
 """
 
-from __future__ import annotations
-
 import re
 from collections import Counter
+from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, field, replace
 from fnmatch import fnmatchcase
-from typing import TYPE_CHECKING, Final
+from pathlib import Path
+from typing import Final
 
 from rke2_acceptance.cluster.inventory.access import Login, Rke2Paths
 from rke2_acceptance.cluster.inventory.cluster import Node, Role
@@ -29,13 +29,8 @@ from rke2_acceptance.operations.health.detection import (
     read_machine_id,
     read_paths,
 )
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator
-    from pathlib import Path
-
-    from rke2_acceptance.cluster.queries.kube.nodes import RegisteredNode
-    from rke2_acceptance.operations.discovery.hosts import HostFacts, LoginServer
+lazy from rke2_acceptance.cluster.queries.kube.nodes import RegisteredNode
+lazy from rke2_acceptance.operations.discovery.hosts import HostFacts, LoginServer
 
 UNKNOWN_MACHINE_ID: Final = "0" * 32
 """systemd gives no host this ID, so a node that has it gets no sudo."""

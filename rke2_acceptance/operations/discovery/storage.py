@@ -4,13 +4,13 @@ Remembering it keeps the cluster's name stable, shows what has gone since, and l
 checked while the API is down.
 """
 
-from __future__ import annotations
-
 import hashlib
 import os
+from collections.abc import Collection, Iterator, Mapping
 from contextlib import suppress
 from dataclasses import replace
-from typing import TYPE_CHECKING, Final
+from pathlib import Path
+from typing import Final
 
 import msgspec
 
@@ -28,15 +28,10 @@ from rke2_acceptance.operations.discovery.nodes import UNKNOWN_MACHINE_ID, rejec
 from rke2_acceptance.operations.health.detection import WORKLOAD_PARTS
 from rke2_acceptance.records.applylog.errors import LedgerError
 from rke2_acceptance.records.applylog.private_directory import PrivateDirectory
-
-if TYPE_CHECKING:
-    from collections.abc import Collection, Iterator, Mapping
-    from pathlib import Path
-
-    from rke2_acceptance.cluster.inventory.cluster import Cluster, Node
-    from rke2_acceptance.cluster.transport.remote_client import RemoteClient
-    from rke2_acceptance.operations.discovery.discover import Discovery
-    from rke2_acceptance.operations.discovery.hosts import HostFacts
+lazy from rke2_acceptance.cluster.inventory.cluster import Cluster, Node
+lazy from rke2_acceptance.cluster.transport.remote_client import RemoteClient
+lazy from rke2_acceptance.operations.discovery.discover import Discovery
+lazy from rke2_acceptance.operations.discovery.hosts import HostFacts
 
 _HEADER: Final = (
     f"An RKE2 cluster as `{COMMAND_NAME} init` found it. Edit this file when the cluster changes.",

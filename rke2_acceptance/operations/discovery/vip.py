@@ -1,10 +1,9 @@
 """Finds the address that keepalived or kube-vip holds for the Kubernetes API."""
 
-from __future__ import annotations
-
 import re
+from collections.abc import Mapping
 from ipaddress import IPv4Address
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from rke2_acceptance.cluster.queries.commands import KEEPALIVED_CONF
 from rke2_acceptance.cluster.queries.findings import Diagnose, Finding, Fix
@@ -12,13 +11,9 @@ from rke2_acceptance.cluster.queries.requests import HostCommand
 from rke2_acceptance.cluster.queries.results import require_executed, require_success
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.operations.health.detection import parse_host
-
-if TYPE_CHECKING:
-    from collections.abc import Mapping
-
-    from rke2_acceptance.cluster.inventory.cluster import Cluster
-    from rke2_acceptance.cluster.queries.requests import Client
-    from rke2_acceptance.operations.discovery.hosts import HostFacts
+lazy from rke2_acceptance.cluster.inventory.cluster import Cluster
+lazy from rke2_acceptance.cluster.queries.requests import Client
+lazy from rke2_acceptance.operations.discovery.hosts import HostFacts
 
 _GETENT_NOT_FOUND: Final = 2
 

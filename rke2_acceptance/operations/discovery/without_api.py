@@ -4,14 +4,14 @@ etcd's own database has the latest Nodes and members. A snapshot adds the Nodes 
 brings back, and is the only source once that database is damaged or was set aside.
 """
 
-from __future__ import annotations
-
 import json
 import posixpath
 import re
+from collections.abc import Iterable, Iterator
 from contextlib import suppress
 from dataclasses import replace
-from typing import TYPE_CHECKING, Final
+from pathlib import Path
+from typing import Final
 from urllib.parse import urlsplit
 
 from msgspec import structs
@@ -39,15 +39,10 @@ from rke2_acceptance.operations.discovery.hosts import LoginServer
 from rke2_acceptance.operations.discovery.nodes import UNKNOWN_MACHINE_ID
 from rke2_acceptance.operations.discovery.vip import find_vip
 from rke2_acceptance.operations.health.detection import list_known_addresses
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator
-    from pathlib import Path
-
-    from rke2_acceptance.cluster.inventory.access import Rke2Paths
-    from rke2_acceptance.cluster.inventory.cluster import Cluster
-    from rke2_acceptance.cluster.transport.remote_client import RemoteClient
-    from rke2_acceptance.operations.discovery.hosts import ApiUnavailableError, HostFacts
+lazy from rke2_acceptance.cluster.inventory.access import Rke2Paths
+lazy from rke2_acceptance.cluster.inventory.cluster import Cluster
+lazy from rke2_acceptance.cluster.transport.remote_client import RemoteClient
+lazy from rke2_acceptance.operations.discovery.hosts import ApiUnavailableError, HostFacts
 
 _MAX_DOWNLOADS: Final = 3
 

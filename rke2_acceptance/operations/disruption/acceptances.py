@@ -1,19 +1,15 @@
 """Matches obstacles with the values of `--accept`, for rolls and drills alike."""
 
-from __future__ import annotations
-
 import shlex
+from collections.abc import Collection, Mapping, Sequence
 from fnmatch import fnmatchcase
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from rke2_acceptance.cluster.queries.findings import (
     Finding,
     FindingsMessage,
 )
 from rke2_acceptance.cluster.queries.notices import add_alternative
-
-if TYPE_CHECKING:
-    from collections.abc import Collection, Mapping, Sequence
 
 _SAME_IN_EVERY_STEP: Final = frozenset({"checks", "network"})
 

@@ -1,10 +1,7 @@
 """Checks the connections that a disruption relies on: the suite's own, and those to servers."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 from rke2_acceptance.cluster.inventory.drill_targets import find_reason_not_to_reboot
 from rke2_acceptance.cluster.queries.findings import (
@@ -24,10 +21,8 @@ from rke2_acceptance.cluster.queries.results import (
 )
 from rke2_acceptance.components.nodes.server_ports import ServerPorts
 from rke2_acceptance.operations.disruption.api_reads import read_registered_nodes
-
-if TYPE_CHECKING:
-    from rke2_acceptance.cluster.queries.context import Context
-    from rke2_acceptance.operations.disruption.model import Disruption
+lazy from rke2_acceptance.cluster.queries.context import Context
+lazy from rke2_acceptance.operations.disruption.model import Disruption
 
 
 def check_way_in(ctx: Context, disruption: Disruption) -> Query[Findings]:

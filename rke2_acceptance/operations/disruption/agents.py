@@ -1,18 +1,14 @@
 """Checks that other agents can run the pods of an agent that is about to go down."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from rke2_acceptance.cluster.queries.findings import Diagnose, Finding, Findings
 from rke2_acceptance.cluster.queries.results import excerpt
 from rke2_acceptance.common.messages.text import format_first_names
 from rke2_acceptance.operations.disruption.api_reads import read_registered_nodes
-
-if TYPE_CHECKING:
-    from rke2_acceptance.cluster.queries.context import Context
-    from rke2_acceptance.cluster.queries.query import Query
-    from rke2_acceptance.operations.disruption.model import Disruption
+lazy from rke2_acceptance.cluster.queries.context import Context
+lazy from rke2_acceptance.cluster.queries.query import Query
+lazy from rke2_acceptance.operations.disruption.model import Disruption
 
 _MAX_NAMES: Final = 5
 _SERVER_LABELS: Final = frozenset(

@@ -1,9 +1,5 @@
 """Reads from the Kubernetes API, even before the operator has copied a kubeconfig."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
-
 from rke2_acceptance.cluster.queries.kube import objects
 from rke2_acceptance.cluster.queries.kube.nodes import (
     RegisteredNode,
@@ -11,17 +7,10 @@ from rke2_acceptance.cluster.queries.kube.nodes import (
     parse_nodes,
 )
 from rke2_acceptance.components.control_plane.kubelet_status import read_api_on_server
-
-if TYPE_CHECKING:
-    from rke2_acceptance.cluster.queries.context import Context
-    from rke2_acceptance.cluster.queries.query import (
-        Query,
-    )
-    from rke2_acceptance.cluster.queries.requests import (
-        KubeGet,
-        Result,
-    )
-    from rke2_acceptance.operations.disruption.model import Disruption
+lazy from rke2_acceptance.cluster.queries.context import Context
+lazy from rke2_acceptance.cluster.queries.query import Query
+lazy from rke2_acceptance.cluster.queries.requests import KubeGet, Result
+lazy from rke2_acceptance.operations.disruption.model import Disruption
 
 
 def read_api(ctx: Context, disruption: Disruption, request: KubeGet) -> Query[Result]:

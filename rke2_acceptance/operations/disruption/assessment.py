@@ -11,12 +11,11 @@ gives to the engine in `HealthChecks`. Before a card prints a restart,
 `operations/diagnosis/stop_obstacles.py` asks all of a roll's questions but those in `NOT_ASKED`.
 """
 
-from __future__ import annotations
-
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime
 from itertools import chain
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from rke2_acceptance.cluster.queries.context import Context
 from rke2_acceptance.cluster.queries.findings import (
@@ -62,15 +61,9 @@ from rke2_acceptance.operations.disruption.policy import (
     Response,
     applies,
 )
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable, Mapping, Sequence
-
-    from rke2_acceptance.cluster.inventory.cluster import Cluster, Node
-    from rke2_acceptance.cluster.queries.requests import (
-        Client,
-    )
-    from rke2_acceptance.drills.read_only_context import ReadOnlyContext
+lazy from rke2_acceptance.cluster.inventory.cluster import Cluster, Node
+lazy from rke2_acceptance.cluster.queries.requests import Client
+lazy from rke2_acceptance.drills.read_only_context import ReadOnlyContext
 
 _MAX_NOTE_LENGTH: Final = 600
 

@@ -1,8 +1,6 @@
 """Checks that etcd, the API and the VIP survive while one node is down."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
+from collections.abc import Sequence
 
 from rke2_acceptance.cluster.queries.findings import (
     Finding,
@@ -35,12 +33,8 @@ from rke2_acceptance.components.vip.fault_state import (
 )
 from rke2_acceptance.components.vip.keepalived import Keepalived
 from rke2_acceptance.operations.disruption.model import Disruption, Question
-
-if TYPE_CHECKING:
-    from collections.abc import Sequence
-
-    from rke2_acceptance.cluster.inventory.cluster import Cluster, Node
-    from rke2_acceptance.cluster.queries.context import Context
+lazy from rke2_acceptance.cluster.inventory.cluster import Cluster, Node
+lazy from rke2_acceptance.cluster.queries.context import Context
 
 
 def explain_outage(cluster: Cluster, node: Node) -> str | None:

@@ -1,21 +1,16 @@
 """A planned disruption, and the questions that are asked about it."""
 
-from __future__ import annotations
-
+from collections.abc import Callable, Collection, Generator, Iterable, Sequence
 from dataclasses import KW_ONLY, dataclass
 from enum import StrEnum
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from rke2_acceptance.cluster.inventory.cluster import Node, Role
 from rke2_acceptance.components.nodes.start_rules.each_node import check_nodes
 from rke2_acceptance.drills.health import DisruptionKind
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Collection, Generator, Iterable, Sequence
-
-    from rke2_acceptance.cluster.queries.findings import Finding, Findings
-    from rke2_acceptance.cluster.queries.query import Query
-    from rke2_acceptance.procedures.rolls.version import Rke2Version
+lazy from rke2_acceptance.cluster.queries.findings import Finding, Findings
+lazy from rke2_acceptance.cluster.queries.query import Query
+lazy from rke2_acceptance.procedures.rolls.version import Rke2Version
 
 
 class Question(StrEnum):

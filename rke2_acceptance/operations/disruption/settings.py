@@ -1,9 +1,8 @@
 """Applies the rules about settings to the nodes that are to restart."""
 
-from __future__ import annotations
-
+from collections.abc import Generator
 from functools import partial
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from rke2_acceptance.cluster.queries.findings import Finding, Level, split_into_findings
 from rke2_acceptance.cluster.queries.host.tcp import Ports
@@ -36,16 +35,12 @@ from rke2_acceptance.components.nodes.startup import (
 )
 from rke2_acceptance.components.nodes.yaml_file import InvalidFileError
 from rke2_acceptance.operations.disruption.api_reads import read_registered_nodes
-
-if TYPE_CHECKING:
-    from collections.abc import Generator
-
-    from rke2_acceptance.cluster.inventory.cluster import Node
-    from rke2_acceptance.cluster.queries.context import Context
-    from rke2_acceptance.cluster.queries.findings import Findings
-    from rke2_acceptance.cluster.queries.kube.nodes import RegisteredNode
-    from rke2_acceptance.cluster.queries.query import Query
-    from rke2_acceptance.operations.disruption.model import Disruption
+lazy from rke2_acceptance.cluster.inventory.cluster import Node
+lazy from rke2_acceptance.cluster.queries.context import Context
+lazy from rke2_acceptance.cluster.queries.findings import Findings
+lazy from rke2_acceptance.cluster.queries.kube.nodes import RegisteredNode
+lazy from rke2_acceptance.cluster.queries.query import Query
+lazy from rke2_acceptance.operations.disruption.model import Disruption
 
 
 def check_datastore(ctx: Context, disruption: Disruption) -> Query[Findings]:

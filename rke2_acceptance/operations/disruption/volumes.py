@@ -1,9 +1,5 @@
 """Checks that no volume depends on a node that is about to go down."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
-
 from rke2_acceptance.cluster.queries.findings import (
     Diagnose,
     Finding,
@@ -18,13 +14,9 @@ from rke2_acceptance.cluster.queries.requests import (
 )
 from rke2_acceptance.components.control_plane.outage import Mounts, check_no_volumes_mounted
 from rke2_acceptance.operations.disruption.api_reads import read_api
-
-if TYPE_CHECKING:
-    from rke2_acceptance.cluster.queries.context import Context
-    from rke2_acceptance.cluster.queries.query import (
-        Query,
-    )
-    from rke2_acceptance.operations.disruption.model import Disruption
+lazy from rke2_acceptance.cluster.queries.context import Context
+lazy from rke2_acceptance.cluster.queries.query import Query
+lazy from rke2_acceptance.operations.disruption.model import Disruption
 
 
 def check_mounted_volumes(ctx: Context, disruption: Disruption) -> Query[Findings]:

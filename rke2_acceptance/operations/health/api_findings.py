@@ -1,10 +1,10 @@
 """Helpers shared by the checks that read the Kubernetes API."""
 
-from __future__ import annotations
-
+from collections.abc import Callable, Iterable, Iterator
 from dataclasses import replace
+from datetime import datetime
 from functools import wraps
-from typing import TYPE_CHECKING, Any, cast
+from typing import Any, cast
 
 from rke2_acceptance.cluster.inventory.access import not_checked_because
 from rke2_acceptance.cluster.inventory.limits import format_timeout
@@ -19,14 +19,9 @@ from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.components.nodes.identity import build_kube_system_request
 from rke2_acceptance.operations.diagnosis.causes import API_CAUSE, ETCD_QUORUM_CAUSE
 from rke2_acceptance.operations.health.removed_parts import list_open_failures
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable, Iterator
-    from datetime import datetime
-
-    from rke2_acceptance.cluster.queries.kube.model import Reference
-    from rke2_acceptance.cluster.queries.requests import KubeGet, Result
-    from rke2_acceptance.operations.health.context import HealthContext
+lazy from rke2_acceptance.cluster.queries.kube.model import Reference
+lazy from rke2_acceptance.cluster.queries.requests import KubeGet, Result
+lazy from rke2_acceptance.operations.health.context import HealthContext
 
 type Check = Callable[[HealthContext], Iterator[Finding]]
 

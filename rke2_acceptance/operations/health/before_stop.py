@@ -1,9 +1,8 @@
 """Selects the failures of health that must be repaired before a card may stop a node."""
 
-from __future__ import annotations
-
+from collections.abc import Iterable
 from contextlib import suppress
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from rke2_acceptance.cluster.queries.finding_catalog import list_repair_steps
 from rke2_acceptance.cluster.queries.findings import Level, Urgency
@@ -16,12 +15,8 @@ from rke2_acceptance.components.secrets.encryption import (
     EncryptionStatus,
 )
 from rke2_acceptance.operations.health.checks.system import System
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable
-
-    from rke2_acceptance.cluster.queries.findings import Finding
-    from rke2_acceptance.operations.health.context import HealthContext
+lazy from rke2_acceptance.cluster.queries.findings import Finding
+lazy from rke2_acceptance.operations.health.context import HealthContext
 
 _DANGEROUS_SKEW_SECONDS: Final = 3600
 """From this offset on, a new connection may fail over the dates of a certificate."""

@@ -4,11 +4,10 @@ The Kubernetes API does not say when or how often a node has booted. Health ther
 node's boot ID from run to run, and takes the reboots of rolls from the log.
 """
 
-from __future__ import annotations
-
+from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
-from datetime import timedelta
-from typing import TYPE_CHECKING, Final
+from datetime import datetime, timedelta
+from typing import Final
 
 from rke2_acceptance.cluster.queries.kube.lists import get_nodes
 from rke2_acceptance.common.messages.text import sanitize
@@ -16,15 +15,10 @@ from rke2_acceptance.operations.health.rolls import OpenRoll
 from rke2_acceptance.procedures.rolls.events import RollKind
 from rke2_acceptance.procedures.rolls.state import NodeStatus
 from rke2_acceptance.records.applylog.state.disruptions import was_disrupted_by_roll
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable, Sequence
-    from datetime import datetime
-
-    from rke2_acceptance.cluster.queries.kube.pod_model import ContainerStatus
-    from rke2_acceptance.operations.health.context import HealthContext
-    from rke2_acceptance.records.applylog.state.restores import LoggedRestore
-    from rke2_acceptance.records.applylog.state.rolls import RollHistory
+lazy from rke2_acceptance.cluster.queries.kube.pod_model import ContainerStatus
+lazy from rke2_acceptance.operations.health.context import HealthContext
+lazy from rke2_acceptance.records.applylog.state.restores import LoggedRestore
+lazy from rke2_acceptance.records.applylog.state.rolls import RollHistory
 
 # A node that boots more often than this without a roll is crashing, which must not stay hidden.
 _MAX_UNPLANNED_BOOTS_PER_DAY: Final = 3

@@ -6,12 +6,11 @@ RKE2 does not post `CertificateExpirationOK` while a CA is about to expire. A wa
 outlast the renewal of its certificate, until the Event is deleted.
 """
 
-from __future__ import annotations
-
 import re
+from collections.abc import Collection, Iterable
 from contextlib import suppress
 from datetime import UTC, datetime
-from typing import TYPE_CHECKING, Final, NamedTuple
+from typing import Final, NamedTuple
 
 from rke2_acceptance.cluster.queries.kube.events import Event
 from rke2_acceptance.cluster.queries.kube.lists import PAGE_SIZE, read_pages
@@ -19,13 +18,9 @@ from rke2_acceptance.cluster.queries.kube.model import LONG_AGO
 from rke2_acceptance.cluster.queries.requests import KubeGet
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.common.messages.times import parse_utc
-
-if TYPE_CHECKING:
-    from collections.abc import Collection, Iterable
-
-    from rke2_acceptance.cluster.inventory.cluster import Cluster
-    from rke2_acceptance.cluster.queries.kube.nodes import RegisteredNode
-    from rke2_acceptance.cluster.queries.requests import Client
+lazy from rke2_acceptance.cluster.inventory.cluster import Cluster
+lazy from rke2_acceptance.cluster.queries.kube.nodes import RegisteredNode
+lazy from rke2_acceptance.cluster.queries.requests import Client
 
 _CHECKS_BY_REASON: Final = {
     "CertificateExpirationWarning": "H1",

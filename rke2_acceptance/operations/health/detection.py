@@ -4,14 +4,13 @@ A kubelet writes its own addresses and annotations, so every value is validated 
 reach a command, a connection or a file.
 """
 
-from __future__ import annotations
-
 import re
 from collections import Counter
+from collections.abc import Iterable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from ipaddress import IPv4Address, IPv4Network, IPv6Address, IPv6Network, ip_address, ip_network
-from typing import TYPE_CHECKING, Final
+from typing import Final
 from urllib.parse import quote, urlsplit
 
 from rke2_acceptance.cluster.inventory.access import Rke2Paths
@@ -33,13 +32,9 @@ from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.common.messages.text import sanitize
 from rke2_acceptance.components.nodes.rancher import detect_rancher
 from rke2_acceptance.operations.health.scaling import list_autoscaled_nodes
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable, Sequence
-
-    from rke2_acceptance.cluster.inventory.access import HostAddress, IpAddress
-    from rke2_acceptance.cluster.inventory.cluster import Cluster
-    from rke2_acceptance.cluster.queries.requests import Client, Request
+lazy from rke2_acceptance.cluster.inventory.access import HostAddress, IpAddress
+lazy from rke2_acceptance.cluster.inventory.cluster import Cluster
+lazy from rke2_acceptance.cluster.queries.requests import Client, Request
 
 _LABEL: Final = r"[a-z0-9](?:[a-z0-9-]{0,61}[a-z0-9])?"
 NAME_PATTERN: Final = re.compile(rf"(?=.{{1,253}}\Z){_LABEL}(?:\.{_LABEL})*")

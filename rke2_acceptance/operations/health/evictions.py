@@ -1,20 +1,15 @@
 """The pods that a kubelet has evicted, which its counter of evictions does not name."""
 
-from __future__ import annotations
-
+from collections.abc import Iterator, Sequence
 from datetime import timedelta
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from rke2_acceptance.cluster.queries.findings import Finding, Level
 from rke2_acceptance.cluster.queries.kube.lists import get_pods
 from rke2_acceptance.common.messages.text import format_count
 from rke2_acceptance.operations.diagnosis import causes
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator, Sequence
-
-    from rke2_acceptance.cluster.queries.kube.pods import PodSummary
-    from rke2_acceptance.operations.health.context import HealthContext
+lazy from rke2_acceptance.cluster.queries.kube.pods import PodSummary
+lazy from rke2_acceptance.operations.health.context import HealthContext
 
 _WINDOW: Final = timedelta(hours=24)
 _MAX_NAMED_PODS: Final = 3

@@ -1,19 +1,14 @@
 """Judges Leases without trusting any clock, for a run that cannot read the nodes' clocks."""
 
-from __future__ import annotations
-
+from collections.abc import Collection
+from datetime import datetime
 from time import sleep
-from typing import TYPE_CHECKING, Final, cast
+from typing import Final, cast
 
 from rke2_acceptance.cluster.queries.kube.lists import get_first_page, get_objects, read_pages
-
-if TYPE_CHECKING:
-    from collections.abc import Collection
-    from datetime import datetime
-
-    from rke2_acceptance.cluster.queries.kube.nodes import Lease
-    from rke2_acceptance.cluster.queries.prefetch import BatchClient
-    from rke2_acceptance.operations.health.context import HealthContext
+lazy from rke2_acceptance.cluster.queries.kube.nodes import Lease
+lazy from rke2_acceptance.cluster.queries.prefetch import BatchClient
+lazy from rke2_acceptance.operations.health.context import HealthContext
 
 _READINGS: Final = 4
 _WATCHED_SHARE: Final = 1 / 3

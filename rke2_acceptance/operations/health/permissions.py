@@ -1,9 +1,8 @@
 """Turns the refusals that a kubeconfig's user meets into one finding with the missing rules."""
 
-from __future__ import annotations
-
+from collections.abc import Iterator
 from functools import cache
-from typing import TYPE_CHECKING, Final, NamedTuple
+from typing import Final, NamedTuple
 
 import yaml
 
@@ -14,13 +13,9 @@ from rke2_acceptance.common.findings.repairs import Effect
 from rke2_acceptance.common.workstation.examples import TEMPLATES
 from rke2_acceptance.common.workstation.installation import COMMAND_NAME
 from rke2_acceptance.common.workstation.yaml_loader import FastSafeLoader
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
-
-    from rke2_acceptance.cluster.inventory.cluster import Cluster
-    from rke2_acceptance.cluster.queries.findings import Finding
-    from rke2_acceptance.cluster.queries.requests import Client
+lazy from rke2_acceptance.cluster.inventory.cluster import Cluster
+lazy from rke2_acceptance.cluster.queries.findings import Finding
+lazy from rke2_acceptance.cluster.queries.requests import Client
 
 MISSING_PERMISSIONS_CAUSE: Final = "missing permissions"
 _EXAMPLE: Final = "reader-role"

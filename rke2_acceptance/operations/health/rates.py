@@ -1,15 +1,11 @@
 """Compares readings with earlier ones: how much counters have grown, and when something is full."""
 
-from __future__ import annotations
-
+from collections.abc import Sequence
 from datetime import UTC, datetime, timedelta
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
-if TYPE_CHECKING:
-    from collections.abc import Sequence
-
-    from rke2_acceptance.cluster.queries.context import Measurement
-    from rke2_acceptance.operations.health.context import HealthContext
+lazy from rke2_acceptance.cluster.queries.context import Measurement
+lazy from rke2_acceptance.operations.health.context import HealthContext
 
 MIN_OBSERVATIONS: Final = 100
 """One slow operation among fewer than this says nothing about the 99th percentile."""

@@ -1,15 +1,10 @@
 """Reports a failure that would otherwise disappear because its part has left the inventory."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, Final
+from collections.abc import Iterable
+from typing import Final
 
 from rke2_acceptance.cluster.queries.findings import Finding, Fix, Level, Urgency
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable
-
-    from rke2_acceptance.records.applylog.health.history import CheckHistory
+lazy from rke2_acceptance.records.applylog.health.history import CheckHistory
 
 _KIND: Final = "left-out"
 

@@ -3,11 +3,10 @@
 Lost quorum, a node that is not reserved and a node that has failed its gates are never excused.
 """
 
-from __future__ import annotations
-
+from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from datetime import UTC, datetime
-from typing import TYPE_CHECKING, Any, Final, Protocol, cast
+from typing import Any, Final, Protocol, cast
 
 from rke2_acceptance.cluster.queries.context import VALUES, Context, node_cause
 from rke2_acceptance.cluster.queries.findings import Finding, Fix, Level, Urgency, declare_steps
@@ -29,12 +28,8 @@ from rke2_acceptance.operations.diagnosis.causes import etcd_member_cause, list_
 from rke2_acceptance.procedures.rolls.events import RollKind, RollSetting
 from rke2_acceptance.procedures.rolls.state import NodeStatus, Roll
 from rke2_acceptance.procedures.rolls.store import RollStore
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator, Sequence
-
-    from rke2_acceptance.cluster.inventory.cluster import Cluster, Limits
-    from rke2_acceptance.components.etcd.status import NodeStatusView
+lazy from rke2_acceptance.cluster.inventory.cluster import Cluster, Limits
+lazy from rke2_acceptance.components.etcd.status import NodeStatusView
 
 _MAX_ID_LENGTH: Final = 63
 _INSTALLER_PREFIX: Final = f"kube-system/{HELM_JOB_PREFIX}"

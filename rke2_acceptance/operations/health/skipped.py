@@ -1,8 +1,8 @@
 """Excuses the findings that a roll's skipped nodes explain, and names those that are behind."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, Final
+from collections.abc import Collection, Iterator
+from datetime import datetime
+from typing import Final
 
 from rke2_acceptance.cluster.queries.context import node_cause
 from rke2_acceptance.cluster.queries.findings import Finding, Fix, Level, Urgency
@@ -15,14 +15,9 @@ from rke2_acceptance.operations.diagnosis.causes import (
     list_blamed_nodes,
 )
 from rke2_acceptance.operations.health.rolls import excuse, is_excusing
-
-if TYPE_CHECKING:
-    from collections.abc import Collection, Iterator
-    from datetime import datetime
-
-    from rke2_acceptance.cluster.inventory.cluster import Cluster, Limits
-    from rke2_acceptance.cluster.queries.kube.nodes import NodeList, RegisteredNode
-    from rke2_acceptance.procedures.rolls.state import Roll
+lazy from rke2_acceptance.cluster.inventory.cluster import Cluster, Limits
+lazy from rke2_acceptance.cluster.queries.kube.nodes import NodeList, RegisteredNode
+lazy from rke2_acceptance.procedures.rolls.state import Roll
 
 _MAX_NAMES: Final = 5
 _MAX_TEXT_LENGTH: Final = 253

@@ -1,9 +1,7 @@
 """Reads what Flannel and Calico tell the other nodes about a tunnel in a Node's annotations."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from msgspec import field
 
@@ -11,9 +9,7 @@ from rke2_acceptance.cluster.inventory.parts import Cni
 from rke2_acceptance.cluster.queries.host.iproute import Address
 from rke2_acceptance.cluster.queries.json_models import JsonModel, parse_json_or_none
 from rke2_acceptance.operations.network.pods import index_by_family
-
-if TYPE_CHECKING:
-    from rke2_acceptance.cluster.queries.kube.nodes import RegisteredNode
+lazy from rke2_acceptance.cluster.queries.kube.nodes import RegisteredNode
 
 _FLANNEL_KEYS: Final = {4: ("public-ip", "backend-data"), 6: ("public-ipv6", "backend-v6-data")}
 _FLANNEL_DEVICES: Final = {4: "flannel", 6: "flannel-v6"}

@@ -7,19 +7,15 @@ server, and no `wget -T`. So UDP is tested with nslookup against a closed port: 
 A burst is also sent by nslookup, which spreads its retries evenly over its timeout.
 """
 
-from __future__ import annotations
-
 import math
 import re
 import shlex
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from rke2_acceptance.cluster.queries.results import excerpt
 from rke2_acceptance.operations.network.probes import PORT, Kind, Probe
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable, Mapping, Sequence
 
 WEB_ROOT: Final = "/www"
 _MTU_FILE: Final = "/sys/class/net/eth0/mtu"

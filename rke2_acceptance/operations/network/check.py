@@ -1,10 +1,9 @@
 """The network test from start to end: choose the nodes, start the pods, probe and explain."""
 
-from __future__ import annotations
-
 import time
+from collections.abc import Callable, Collection, Iterator, Sequence
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
 import msgspec
 
@@ -33,13 +32,9 @@ from rke2_acceptance.operations.network.pods import NetworkObjects, ProbePod
 from rke2_acceptance.operations.network.prober import Prober, is_self_test
 from rke2_acceptance.operations.network.probes import UDP_KINDS, Kind, Probe, Status
 from rke2_acceptance.records.applylog.network import MATRIX, SUSPECTED
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Collection, Iterator, Sequence
-
-    from rke2_acceptance.cluster.inventory.cluster import Cluster
-    from rke2_acceptance.cluster.queries.context import Context
-    from rke2_acceptance.drills.sandbox.sandbox import Sandbox
+lazy from rke2_acceptance.cluster.inventory.cluster import Cluster
+lazy from rke2_acceptance.cluster.queries.context import Context
+lazy from rke2_acceptance.drills.sandbox.sandbox import Sandbox
 
 SERVICE_COUNT: Final = 2
 """The number of test Services. With two, no pod has to reach itself through one."""

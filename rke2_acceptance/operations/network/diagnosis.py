@@ -4,12 +4,11 @@ The paths between nodes are explained first, from the gravest symptom to the mil
 Service or of DNS is reported only if no broken path accounts for it.
 """
 
-from __future__ import annotations
-
 from collections import Counter
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from enum import Enum, StrEnum, auto
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from rke2_acceptance.operations.network.probes import (
     PATH_KINDS,
@@ -21,9 +20,6 @@ from rke2_acceptance.operations.network.probes import (
     Status,
 )
 from rke2_acceptance.operations.network.sampling import find_connected_groups
-
-if TYPE_CHECKING:
-    from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 
 # With fewer peers than this, a node cannot be told from the other end of its paths.
 _MIN_PEERS_TO_BLAME: Final = 2

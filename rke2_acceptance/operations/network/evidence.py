@@ -3,10 +3,9 @@
 Cilium's eBPF maps are not read, so a fault in them can be mistaken for a firewall.
 """
 
-from __future__ import annotations
-
+from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from rke2_acceptance.cluster.inventory.parts import Cni
 from rke2_acceptance.cluster.queries.host.tcp import Ports, TcpResult
@@ -21,15 +20,11 @@ from rke2_acceptance.operations.network.hosts import (
     get_default_backend,
 )
 from rke2_acceptance.operations.network.policies import ClusterPolicies, Policy
-
-if TYPE_CHECKING:
-    from collections.abc import Collection, Mapping, Sequence
-
-    from rke2_acceptance.cluster.inventory.cluster import Cluster
-    from rke2_acceptance.cluster.queries.kube.nodes import RegisteredNode
-    from rke2_acceptance.cluster.queries.requests import Client
-    from rke2_acceptance.operations.network.prober import Prober
-    from rke2_acceptance.operations.network.probes import Pair, Results
+lazy from rke2_acceptance.cluster.inventory.cluster import Cluster
+lazy from rke2_acceptance.cluster.queries.kube.nodes import RegisteredNode
+lazy from rke2_acceptance.cluster.queries.requests import Client
+lazy from rke2_acceptance.operations.network.prober import Prober
+lazy from rke2_acceptance.operations.network.probes import Pair, Results
 
 KUBELET_PORT: Final = 10250
 COMPARED_SYMPTOMS: Final = frozenset({Symptom.BLOCKED, Symptom.HOST})

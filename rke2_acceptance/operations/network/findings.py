@@ -1,11 +1,10 @@
 """Turns explanations into findings, which keep what was observed apart from what is suspected."""
 
-from __future__ import annotations
-
 import shlex
 from collections import Counter
+from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from rke2_acceptance.cluster.inventory.parts import Cni
 from rke2_acceptance.cluster.queries.findings import Finding, Fix, Level, Urgency
@@ -22,11 +21,7 @@ from rke2_acceptance.operations.network.evidence import (
 from rke2_acceptance.operations.network.probes import Kind, Status
 from rke2_acceptance.operations.network.tunnels import TunnelFault, find_tunnel_fault
 from rke2_acceptance.records.applylog.network import SUSPECTED
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator, Sequence
-
-    from rke2_acceptance.operations.network.hosts import Backend
+lazy from rke2_acceptance.operations.network.hosts import Backend
 
 _MAX_NAMES: Final = 5
 # More findings of one kind than this share a card.

@@ -1,10 +1,9 @@
 """Reads the network settings of a blamed node: its tunnel, routes, MTU, forwarding and firewall."""
 
-from __future__ import annotations
-
 import re
+from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, field, replace
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from rke2_acceptance.cluster.inventory.parts import Cni
 from rke2_acceptance.cluster.queries.host import iproute
@@ -16,12 +15,8 @@ from rke2_acceptance.cluster.queries.json_models import parse_json_or_none
 from rke2_acceptance.cluster.queries.query import Observer, Query, query
 from rke2_acceptance.cluster.queries.requests import CommandResult
 from rke2_acceptance.drills.placeholders import make_placeholder
-
-if TYPE_CHECKING:
-    from collections.abc import Collection, Mapping, Sequence
-
-    from rke2_acceptance.cluster.inventory.cluster import Node
-    from rke2_acceptance.cluster.queries.requests import Result
+lazy from rke2_acceptance.cluster.inventory.cluster import Node
+lazy from rke2_acceptance.cluster.queries.requests import Result
 
 _UNITS: Final = ("firewalld", "NetworkManager")
 _CNI_INTERFACE: Final = re.compile(

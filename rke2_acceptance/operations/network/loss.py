@@ -3,18 +3,13 @@
 The kernels do the counting, so a busy node makes the measurement slower but does not change it.
 """
 
-from __future__ import annotations
-
 from collections import Counter
+from collections.abc import Collection, Iterator, Sequence
 from dataclasses import replace
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from rke2_acceptance.operations.network.probes import Kind, Probe, ProbeResult, Status
-
-if TYPE_CHECKING:
-    from collections.abc import Collection, Iterator, Sequence
-
-    from rke2_acceptance.operations.network.prober import Prober
+lazy from rke2_acceptance.operations.network.prober import Prober
 
 MIN_DATAGRAMS: Final = 250
 """The smallest burst that is judged. At 10 % loss, fewer than 1 in 20,000 such bursts pass."""

@@ -1,15 +1,11 @@
 """Condenses the results of the probes into the matrix that the log and the report show."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, Final
+from collections.abc import Iterable, Mapping, Sequence
+from typing import Final
 
 from rke2_acceptance.operations.network.prober import is_self_test
 from rke2_acceptance.operations.network.probes import PATH_KINDS, Kind, Probe, Results
 from rke2_acceptance.records.applylog.network import Cell, CellStatus, Matrix
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable, Mapping, Sequence
 
 _WORST_FIRST: Final[tuple[CellStatus, ...]] = ("failed", "lossy", "unknown", "passed")
 _COLUMNS: Final = {Kind.SERVICE: "services", Kind.API: "api", Kind.DNS: "dns", Kind.RESOLVER: "dns"}

@@ -1,10 +1,8 @@
 """Describes what keeps the test from running: no free address, a webhook, or the pods' lifetime."""
 
-from __future__ import annotations
-
 import re
 import shlex
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from rke2_acceptance.cluster.inventory.limits import format_timeout
 from rke2_acceptance.cluster.inventory.parts import Cni
@@ -13,10 +11,8 @@ from rke2_acceptance.cluster.queries.results import excerpt
 from rke2_acceptance.common.messages.text import redact_start, sanitize
 from rke2_acceptance.operations.network.hosts import get_default_backend
 from rke2_acceptance.records.applylog.network import SUSPECTED
-
-if TYPE_CHECKING:
-    from rke2_acceptance.cluster.inventory.cluster import Cluster
-    from rke2_acceptance.cluster.queries.kube.events import Event
+lazy from rke2_acceptance.cluster.inventory.cluster import Cluster
+lazy from rke2_acceptance.cluster.queries.kube.events import Event
 
 _KUBELET_LOG: Final = "/var/lib/rancher/rke2/agent/logs/kubelet.log"
 _MAX_EVENT_LENGTH: Final = 4096

@@ -1,20 +1,15 @@
 """Recognizes the namespaces of the network test, and removes those that have expired."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, Final
+from collections.abc import Sequence
+from typing import Final
 
 from rke2_acceptance.cluster.inventory.cluster import Label
 from rke2_acceptance.cluster.queries.kube.namespaces import Namespaces
 from rke2_acceptance.cluster.queries.ownership import NETWORK_TEST_LABEL
 from rke2_acceptance.drills.sandbox.removal import NamespaceToRemove
-
-if TYPE_CHECKING:
-    from collections.abc import Sequence
-
-    from rke2_acceptance.cluster.inventory.cluster import Cluster
-    from rke2_acceptance.cluster.queries.kube.namespaces import Namespace
-    from rke2_acceptance.drills.sandbox.sandbox import Sandbox
+lazy from rke2_acceptance.cluster.inventory.cluster import Cluster
+lazy from rke2_acceptance.cluster.queries.kube.namespaces import Namespace
+lazy from rke2_acceptance.drills.sandbox.sandbox import Sandbox
 
 _LIFETIME_KEY: Final = "rke2-acceptance/lifetime-seconds"
 _MAX_LIFETIME_DIGITS: Final = 12

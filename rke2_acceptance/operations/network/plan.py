@@ -1,8 +1,6 @@
 """Lists the requests of the network test for `--plan`, with the functions that a real run uses."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
+from collections.abc import Collection
 
 from rke2_acceptance.cluster.queries.query import run_query
 from rke2_acceptance.components.pods.dns import get_kubernetes_service_name
@@ -16,11 +14,7 @@ from rke2_acceptance.operations.network.pods import NetworkObjects, ProbePod
 from rke2_acceptance.operations.network.policies import ClusterPolicies
 from rke2_acceptance.operations.network.prober import Prober
 from rke2_acceptance.operations.network.probes import PATH_KINDS, Kind, Probe
-
-if TYPE_CHECKING:
-    from collections.abc import Collection
-
-    from rke2_acceptance.drills.sandbox.dry_run import DryRunSandbox
+lazy from rke2_acceptance.drills.sandbox.dry_run import DryRunSandbox
 
 
 def plan_network_test(sandbox: DryRunSandbox, focus: Collection[str] = ()) -> None:

@@ -1,12 +1,11 @@
 """Starts one test pod on each node, and finds the Services and DNS pods that they probe."""
 
-from __future__ import annotations
-
 import time
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from ipaddress import ip_address
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from rke2_acceptance.cluster.inventory.schema.keys import DEFAULT_IMAGES
 from rke2_acceptance.cluster.queries.context import node_cause
@@ -38,13 +37,9 @@ from rke2_acceptance.drills.sandbox.sandbox import explain_pod_state, is_ready_o
 from rke2_acceptance.operations.network import busybox, obstacles
 from rke2_acceptance.operations.network.ownership import build_test_labels
 from rke2_acceptance.operations.network.probes import PORT
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator, Mapping, Sequence
-
-    from rke2_acceptance.cluster.inventory.cluster import Cluster
-    from rke2_acceptance.cluster.queries.kube.pod_exec import ExecTarget
-    from rke2_acceptance.drills.sandbox.sandbox import Sandbox
+lazy from rke2_acceptance.cluster.inventory.cluster import Cluster
+lazy from rke2_acceptance.cluster.queries.kube.pod_exec import ExecTarget
+lazy from rke2_acceptance.drills.sandbox.sandbox import Sandbox
 
 # The cost of testing one node must not grow with the number of agents.
 _SERVERS_PATH: Final = (

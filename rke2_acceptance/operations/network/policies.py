@@ -1,7 +1,5 @@
 """Finds the cluster-wide network policies that the test's own allow policy cannot override."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from http import HTTPStatus
 

@@ -1,10 +1,9 @@
 """Runs probes from the test pods and from the hosts, and repeats those that fail."""
 
-from __future__ import annotations
-
 import time
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from rke2_acceptance.cluster.queries.host.tcp import Ports, TcpResult
 from rke2_acceptance.cluster.queries.kube.pod_exec import read_exec_output
@@ -21,12 +20,8 @@ from rke2_acceptance.operations.network.probes import (
     Results,
     Status,
 )
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable, Mapping, Sequence
-
-    from rke2_acceptance.drills.sandbox.sandbox import Sandbox
-    from rke2_acceptance.operations.network.pods import ProbePod
+lazy from rke2_acceptance.drills.sandbox.sandbox import Sandbox
+lazy from rke2_acceptance.operations.network.pods import ProbePod
 
 LOOPBACK: Final = "127.0.0.1"
 REJECTED: Final = "rejected by a firewall"

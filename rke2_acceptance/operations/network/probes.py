@@ -1,7 +1,5 @@
 """What a probe is, and what its attempts add up to."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from enum import StrEnum
 from itertools import pairwise, takewhile

@@ -1,14 +1,10 @@
 """Chooses which pairs of nodes to test, so that the cost grows linearly with the cluster."""
 
-from __future__ import annotations
-
+from collections.abc import Iterable, Sequence
 from itertools import pairwise, permutations
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from rke2_acceptance.operations.network.probes import PATH_KINDS, Pair, Results, Status
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable, Sequence
 
 # The nodes form a ring. Neighbours are often in one rack, so some peers are far away on it.
 _FIRST_DISTANCES: Final = (0.0, 0.38)

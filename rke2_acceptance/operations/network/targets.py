@@ -1,18 +1,13 @@
 """Lists the probes of each node: to its peers, to Services and to DNS."""
 
-from __future__ import annotations
-
 import math
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from ipaddress import ip_address
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from rke2_acceptance.operations.network.prober import LOOPBACK
 from rke2_acceptance.operations.network.probes import PAIR_KINDS, Kind, Pair, Probe
-
-if TYPE_CHECKING:
-    from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
-
-    from rke2_acceptance.operations.network.pods import DnsEndpoint, ProbePod
+lazy from rke2_acceptance.operations.network.pods import DnsEndpoint, ProbePod
 
 API_PORT: Final = 443
 _MIN_DNS_ENDPOINTS_PER_NODE: Final = 4

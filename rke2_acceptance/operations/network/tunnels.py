@@ -4,10 +4,9 @@ The rules only explain probes that have failed. Each needs a contradiction betwe
 were read, because the plugins can be set up in too many ways to assume what a node should have.
 """
 
-from __future__ import annotations
-
+from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from rke2_acceptance.cluster.inventory.parts import Cni
 from rke2_acceptance.cluster.queries.findings import Fix
@@ -16,11 +15,7 @@ from rke2_acceptance.operations.network.announcements import Announcement
 from rke2_acceptance.operations.network.diagnosis import Explanation, Scope, Symptom
 from rke2_acceptance.operations.network.evidence import COMPARED_SYMPTOMS, Evidence, get_sample_pair
 from rke2_acceptance.operations.network.hosts import HostNetwork
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator, Sequence
-
-    from rke2_acceptance.cluster.queries.host.iproute import Link, Route
+lazy from rke2_acceptance.cluster.queries.host.iproute import Link, Route
 
 _AGENT_PODS: Final = {
     Cni.CANAL: ("kube-system", "k8s-app=canal"),

@@ -1,16 +1,12 @@
 """Records the findings of the network test in the log, and gives the verdict."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from rke2_acceptance.operations.diagnosis.repair_filter import filter_findings
 from rke2_acceptance.operations.network.check import check_network
 from rke2_acceptance.records.applylog.health.results import RESULTS, serialize_finding
-
-if TYPE_CHECKING:
-    from rke2_acceptance.cluster.queries.context import Context
-    from rke2_acceptance.drills.sandbox.sandbox import Sandbox
+lazy from rke2_acceptance.cluster.queries.context import Context
+lazy from rke2_acceptance.drills.sandbox.sandbox import Sandbox
 
 # They are sorted by urgency, and the matrix has every node.
 _MAX_LOGGED_FINDINGS: Final = 200

@@ -1,11 +1,10 @@
 """Runs the rules of `preflight` on the machines, and records the findings and the verdict."""
 
-from __future__ import annotations
-
 import re
+from collections.abc import Generator, Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
 from functools import cached_property
-from typing import TYPE_CHECKING, Any, Final, cast
+from typing import Any, Final, cast
 
 from rke2_acceptance.cluster.inventory.access import Reason, ReasonCode
 from rke2_acceptance.cluster.inventory.parts import Cni, Part
@@ -61,15 +60,11 @@ from rke2_acceptance.operations.preflight.pod_network import (
 )
 from rke2_acceptance.procedures.rolls.releases import load_releases
 from rke2_acceptance.records.applylog.health.results import LEFT_OUT, RESULTS, serialize_finding
-
-if TYPE_CHECKING:
-    from collections.abc import Generator, Iterable, Iterator, Mapping, Sequence
-
-    from rke2_acceptance.cluster.queries.context import Context
-    from rke2_acceptance.cluster.queries.query import Query
-    from rke2_acceptance.cluster.transport.remote_client import RemoteClient
-    from rke2_acceptance.drills.sandbox.dry_run import DryRunSandbox
-    from rke2_acceptance.operations.preflight.machines import PreflightRequest
+lazy from rke2_acceptance.cluster.queries.context import Context
+lazy from rke2_acceptance.cluster.queries.query import Query
+lazy from rke2_acceptance.cluster.transport.remote_client import RemoteClient
+lazy from rke2_acceptance.drills.sandbox.dry_run import DryRunSandbox
+lazy from rke2_acceptance.operations.preflight.machines import PreflightRequest
 
 _CHECK: Final = "preflight"
 _ONE_ADDRESS: Final = "only the first address of a dual-stack node is tested"

@@ -1,26 +1,20 @@
 """Sends an HTTP request from a machine with curl, through the proxy that RKE2 would use."""
 
-from __future__ import annotations
-
 import json
 import re
 import shlex
+from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from ipaddress import ip_address, ip_network
-from typing import TYPE_CHECKING
 from urllib.parse import urlsplit
 
 from rke2_acceptance.cluster.queries.requests import HostCommand
 from rke2_acceptance.cluster.queries.results import excerpt, require_executed
 from rke2_acceptance.components.nodes.start_rules.shared_settings import get_effective_value
-
-if TYPE_CHECKING:
-    from collections.abc import Sequence
-
-    from rke2_acceptance.cluster.inventory.cluster import Cluster
-    from rke2_acceptance.cluster.queries.query import Query
-    from rke2_acceptance.operations.preflight.machines import Machine
+lazy from rke2_acceptance.cluster.inventory.cluster import Cluster
+lazy from rke2_acceptance.cluster.queries.query import Query
+lazy from rke2_acceptance.operations.preflight.machines import Machine
 
 
 @dataclass(frozen=True, slots=True)

@@ -1,13 +1,12 @@
 """Checks that a machine can join: the server's address and CA, the proxy, and the node's name."""
 
-from __future__ import annotations
-
 import base64
 import hashlib
 import re
+from collections.abc import Generator, Iterable, Iterator, Sequence
 from contextlib import suppress
 from dataclasses import replace
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
 from rke2_acceptance.cluster.inventory.access import Endpoint
 from rke2_acceptance.cluster.queries.findings import Finding, Fix, Level
@@ -29,15 +28,11 @@ from rke2_acceptance.components.nodes.start_rules.settings_on_disk import covers
 from rke2_acceptance.operations.preflight.comparisons import get_node_name, is_valid_node_name
 from rke2_acceptance.operations.preflight.curl import fetch, find_proxy, get_variable
 from rke2_acceptance.procedures.rolls.version import Rke2Version
-
-if TYPE_CHECKING:
-    from collections.abc import Generator, Iterable, Iterator, Sequence
-
-    from rke2_acceptance.cluster.inventory.cluster import Cluster
-    from rke2_acceptance.cluster.queries.query import Query
-    from rke2_acceptance.components.etcd.etcd import Member, MemberList
-    from rke2_acceptance.operations.preflight.curl import Response
-    from rke2_acceptance.operations.preflight.machines import Machine
+lazy from rke2_acceptance.cluster.inventory.cluster import Cluster
+lazy from rke2_acceptance.cluster.queries.query import Query
+lazy from rke2_acceptance.components.etcd.etcd import Member, MemberList
+lazy from rke2_acceptance.operations.preflight.curl import Response
+lazy from rke2_acceptance.operations.preflight.machines import Machine
 
 _AGENT_URL: Final = "https://127.0.0.1:6444/cacerts"
 _CHECKS_NAMES_SINCE: Final = Rke2Version.parse("v1.28.1+rke2r1")

@@ -1,13 +1,12 @@
 """Reads what `preflight` has to know about a machine. Its rules are functions of that."""
 
-from __future__ import annotations
-
+from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from functools import cached_property
 from ipaddress import ip_address
 from posixpath import basename
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from rke2_acceptance.cluster.inventory.access import Rke2Paths
 from rke2_acceptance.cluster.queries.findings import Diagnose, Finding, split_into_findings
@@ -41,17 +40,13 @@ from rke2_acceptance.components.nodes.unit_file import Service
 from rke2_acceptance.components.nodes.yaml_file import InvalidFileError
 from rke2_acceptance.drills.placeholders import make_placeholder
 from rke2_acceptance.procedures.rolls.version import Rke2Version
-
-if TYPE_CHECKING:
-    from collections.abc import Mapping, Sequence
-
-    from rke2_acceptance.cluster.inventory.access import IpAddress
-    from rke2_acceptance.cluster.inventory.cluster import Cluster, Node
-    from rke2_acceptance.cluster.queries.context import Context
-    from rke2_acceptance.cluster.queries.query import Query
-    from rke2_acceptance.cluster.queries.requests import Request
-    from rke2_acceptance.components.nodes.setting_keys import ConfigValues
-    from rke2_acceptance.components.nodes.setting_values import TokenDigest
+lazy from rke2_acceptance.cluster.inventory.access import IpAddress
+lazy from rke2_acceptance.cluster.inventory.cluster import Cluster, Node
+lazy from rke2_acceptance.cluster.queries.context import Context
+lazy from rke2_acceptance.cluster.queries.query import Query
+lazy from rke2_acceptance.cluster.queries.requests import Request
+lazy from rke2_acceptance.components.nodes.setting_keys import ConfigValues
+lazy from rke2_acceptance.components.nodes.setting_values import TokenDigest
 
 TOKEN_KEYS: Final = ("token", "agent-token")
 _MISSING: Final = PrivateFile("", exists=False)

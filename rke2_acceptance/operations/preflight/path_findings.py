@@ -1,8 +1,7 @@
 """Turns the outcomes of paths into findings, with one for each firewall rule that they suggest."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, Final
+from collections.abc import Iterable, Mapping, Sequence
+from typing import Final
 
 from rke2_acceptance.cluster.queries.findings import Finding, Fix, Level
 from rke2_acceptance.cluster.queries.host.tcp import TcpResult
@@ -10,13 +9,9 @@ from rke2_acceptance.common.findings.repairs import Effect
 from rke2_acceptance.common.messages.text import format_count, format_first_names, join_abbreviated
 from rke2_acceptance.operations.preflight.path_plan import TCP, UDP
 from rke2_acceptance.operations.preflight.path_search import NO_REPLY, Status
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable, Mapping, Sequence
-
-    from rke2_acceptance.cluster.inventory.access import IpAddress
-    from rke2_acceptance.operations.preflight.path_plan import Path, PathHost, Port
-    from rke2_acceptance.operations.preflight.path_search import Outcome
+lazy from rke2_acceptance.cluster.inventory.access import IpAddress
+lazy from rke2_acceptance.operations.preflight.path_plan import Path, PathHost, Port
+lazy from rke2_acceptance.operations.preflight.path_search import Outcome
 
 _MAX_LISTED_TARGETS: Final = 4
 _MAX_LISTED_ADDRESSES: Final = 6

@@ -1,11 +1,10 @@
 """Connects the machines to the test of paths: their addresses, and what a blocked path explains."""
 
-from __future__ import annotations
-
+from collections.abc import Iterable, Iterator, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from ipaddress import ip_network
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from rke2_acceptance.cluster.queries.results import ParseError
 from rke2_acceptance.components.nodes.start_rules.network_rules import list_site_addresses
@@ -13,17 +12,13 @@ from rke2_acceptance.operations.preflight.join import get_supervisor
 from rke2_acceptance.operations.preflight.path_findings import find_other_addresses
 from rke2_acceptance.operations.preflight.path_plan import TCP, PathHost
 from rke2_acceptance.operations.preflight.pod_network import FIRST_FOUND
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator, Sequence
-
-    from rke2_acceptance.cluster.inventory.access import IpAddress
-    from rke2_acceptance.cluster.queries.findings import Finding
-    from rke2_acceptance.components.nodes.start_rules.host_facts import Addresses
-    from rke2_acceptance.operations.preflight.machines import Machine
-    from rke2_acceptance.operations.preflight.path_plan import Path
-    from rke2_acceptance.operations.preflight.paths import PathReport
-    from rke2_acceptance.operations.preflight.pod_network import PodNetwork
+lazy from rke2_acceptance.cluster.inventory.access import IpAddress
+lazy from rke2_acceptance.cluster.queries.findings import Finding
+lazy from rke2_acceptance.components.nodes.start_rules.host_facts import Addresses
+lazy from rke2_acceptance.operations.preflight.machines import Machine
+lazy from rke2_acceptance.operations.preflight.path_plan import Path
+lazy from rke2_acceptance.operations.preflight.paths import PathReport
+lazy from rke2_acceptance.operations.preflight.pod_network import PodNetwork
 
 _OTHER_INTERFACE: Final = (
     "the tunnel may use another interface, but only the nodes' addresses were tested"

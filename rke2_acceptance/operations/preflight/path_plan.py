@@ -1,20 +1,15 @@
 """Lists the paths between machines that RKE2 needs, by role and network plugin."""
 
-from __future__ import annotations
-
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
+from ipaddress import IPv4Network, IPv6Network
 from itertools import product
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from rke2_acceptance.cluster.inventory.cluster import Role
 from rke2_acceptance.components.nodes.server_ports import ETCD_PORTS, list_used_ports
-
-if TYPE_CHECKING:
-    from collections.abc import Mapping, Sequence
-    from ipaddress import IPv4Network, IPv6Network
-
-    from rke2_acceptance.cluster.inventory.access import IpAddress
-    from rke2_acceptance.cluster.inventory.cluster import Node
+lazy from rke2_acceptance.cluster.inventory.access import IpAddress
+lazy from rke2_acceptance.cluster.inventory.cluster import Node
 
 TCP: Final = "TCP"
 UDP: Final = "UDP"

@@ -1,26 +1,21 @@
 """The commands of the test of paths, and the parsers of their output. None of them needs sudo."""
 
-from __future__ import annotations
-
 import re
 import shlex
 from collections import Counter
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 from functools import cache
 from importlib.resources import files
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from rke2_acceptance.cluster.queries.host import iproute
 from rke2_acceptance.cluster.queries.host.tcp import TcpResult, classify_connect_error
 from rke2_acceptance.cluster.queries.results import ParseError
 from rke2_acceptance.operations.preflight.path_plan import TCP, UDP
 from rke2_acceptance.operations.preflight.path_search import Burst
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable, Mapping
-
-    from rke2_acceptance.cluster.inventory.access import IpAddress
-    from rke2_acceptance.operations.preflight.path_plan import Path
+lazy from rke2_acceptance.cluster.inventory.access import IpAddress
+lazy from rke2_acceptance.operations.preflight.path_plan import Path
 
 INSPECT_COMMAND: Final = (
     'PATH="$PATH:/usr/sbin:/sbin" bash -c '

@@ -5,8 +5,6 @@ rejects. All senders send at once. If the target counted every packet, all their
 if it counted none, all are blocked. Otherwise the paths are divided, and each part is tested again.
 """
 
-from __future__ import annotations
-
 from collections.abc import Generator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from enum import StrEnum

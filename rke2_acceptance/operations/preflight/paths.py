@@ -1,12 +1,11 @@
 """Tests the paths between machines, without starting a listener or changing anything."""
 
-from __future__ import annotations
-
 import time
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from functools import partial
 from statistics import mean
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from rke2_acceptance.cluster.inventory.parts import Cni
 from rke2_acceptance.cluster.queries.context import node_cause
@@ -38,18 +37,13 @@ from rke2_acceptance.operations.preflight.path_search import (
     Status,
     search_ports,
 )
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable, Mapping, Sequence
-
-    from rke2_acceptance.cluster.inventory.cluster import Cluster
-    from rke2_acceptance.cluster.queries.context import Context
-    from rke2_acceptance.cluster.queries.query import Query
-    from rke2_acceptance.drills.plan import PlanningClient
-    from rke2_acceptance.operations.preflight.path_probes import Interface, Reading
-    from rke2_acceptance.operations.preflight.path_search import Burst
-    from rke2_acceptance.operations.preflight.pod_network import PodNetwork
-
+lazy from rke2_acceptance.cluster.inventory.cluster import Cluster
+lazy from rke2_acceptance.cluster.queries.context import Context
+lazy from rke2_acceptance.cluster.queries.query import Query
+lazy from rke2_acceptance.drills.plan import PlanningClient
+lazy from rke2_acceptance.operations.preflight.path_probes import Interface, Reading
+lazy from rke2_acceptance.operations.preflight.path_search import Burst
+lazy from rke2_acceptance.operations.preflight.pod_network import PodNetwork
 
 _MIN_IDLE_SECONDS: Final = 0.3
 _CLOCK_TICK: Final = 0.01

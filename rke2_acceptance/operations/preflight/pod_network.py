@@ -3,12 +3,11 @@
 The keys and their defaults are those of the charts in rancher/rke2-charts.
 """
 
-from __future__ import annotations
-
 import re
+from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from rke2_acceptance.cluster.inventory.parts import Cni
 from rke2_acceptance.cluster.queries.kube.objects import parse_response
@@ -23,15 +22,11 @@ from rke2_acceptance.components.cilium.release import (
 from rke2_acceptance.components.nodes.private_files import PrivateFile, PrivateFiles
 from rke2_acceptance.components.nodes.yaml_file import YamlMapping, parse_yaml_file
 from rke2_acceptance.operations.preflight.path_plan import TCP, UDP, Port
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator, Sequence
-
-    from rke2_acceptance.cluster.inventory.cluster import Cluster
-    from rke2_acceptance.cluster.queries.context import Context
-    from rke2_acceptance.cluster.queries.query import Query
-    from rke2_acceptance.components.nodes.yaml_file import YamlValue
-    from rke2_acceptance.operations.preflight.machines import Machine
+lazy from rke2_acceptance.cluster.inventory.cluster import Cluster
+lazy from rke2_acceptance.cluster.queries.context import Context
+lazy from rke2_acceptance.cluster.queries.query import Query
+lazy from rke2_acceptance.components.nodes.yaml_file import YamlValue
+lazy from rke2_acceptance.operations.preflight.machines import Machine
 
 DEFAULT_PORTS: Final = "the plugin's settings are not known, so {}'s default ports were tested"
 FIRST_FOUND: Final = "firstFound"

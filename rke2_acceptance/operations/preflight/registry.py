@@ -1,9 +1,8 @@
 """Checks that a machine without image archives can reach the registry with RKE2's runtime image."""
 
-from __future__ import annotations
-
 import re
-from typing import TYPE_CHECKING, Any, Final
+from collections.abc import Generator, Iterator
+from typing import Any, Final
 
 from rke2_acceptance.cluster.queries.findings import Finding, Level
 from rke2_acceptance.cluster.queries.results import require_executed
@@ -16,15 +15,11 @@ from rke2_acceptance.components.nodes.yaml_file import (
     parse_yaml_file,
 )
 from rke2_acceptance.operations.preflight.curl import fetch
-
-if TYPE_CHECKING:
-    from collections.abc import Generator, Iterator
-
-    from rke2_acceptance.cluster.inventory.cluster import Cluster, Node
-    from rke2_acceptance.cluster.queries.query import Query
-    from rke2_acceptance.cluster.queries.requests import HostCommand
-    from rke2_acceptance.components.nodes.setting_keys import ConfigValues
-    from rke2_acceptance.operations.preflight.machines import Machine
+lazy from rke2_acceptance.cluster.inventory.cluster import Cluster, Node
+lazy from rke2_acceptance.cluster.queries.query import Query
+lazy from rke2_acceptance.cluster.queries.requests import HostCommand
+lazy from rke2_acceptance.components.nodes.setting_keys import ConfigValues
+lazy from rke2_acceptance.operations.preflight.machines import Machine
 
 _DOCKER_HUB: Final = "index.docker.io"
 _ARCHIVE: Final = re.compile(r"(?m)\.(tar(\.(bz2|gz|lz4|zst))?|tbz|tgz|tzst)$")

@@ -3,8 +3,6 @@
 The embedded lab reads these files too, so this module imports nothing else from the package.
 """
 
-from __future__ import annotations
-
 import re
 import shlex
 from dataclasses import asdict, dataclass

@@ -1,17 +1,11 @@
 """The possible answers to the question of what to do next in a restore."""
 
-from __future__ import annotations
-
 import math
+from collections.abc import Iterable
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING
 
 from rke2_acceptance.cluster.queries.findings import NO_HINT, Hint
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable
-
-    from rke2_acceptance.operations.restore.state import NodeState
+lazy from rke2_acceptance.operations.restore.state import NodeState
 
 
 @dataclass(frozen=True, slots=True)

@@ -1,12 +1,12 @@
 """The checks of `restore after`."""
 
-from __future__ import annotations
-
 import posixpath
+from collections.abc import Collection, Iterator, Sequence
 from contextlib import suppress
 from dataclasses import replace
+from datetime import datetime
 from functools import partial
-from typing import TYPE_CHECKING, Final, cast
+from typing import Final, cast
 
 from rke2_acceptance.cluster.inventory.tenants import is_tenant_namespace
 from rke2_acceptance.cluster.queries.findings import Finding, Fix, Hint, Level
@@ -43,17 +43,12 @@ from rke2_acceptance.operations.restore.private_files import show_private_files
 from rke2_acceptance.operations.restore.summary import record_summary
 from rke2_acceptance.operations.restore.takeover_commands import show_exits
 from rke2_acceptance.operations.roll_checks.skips import leave_out_nodes
-
-if TYPE_CHECKING:
-    from collections.abc import Collection, Iterator, Sequence
-    from datetime import datetime
-
-    from rke2_acceptance.cluster.inventory.cluster import Cluster, Node
-    from rke2_acceptance.cluster.queries.findings import Findings
-    from rke2_acceptance.cluster.queries.kube.pods import PodSummary
-    from rke2_acceptance.cluster.queries.prefetch import BatchClient
-    from rke2_acceptance.operations.restore.context import RestoreContext
-    from rke2_acceptance.operations.restore.state import NodeState
+lazy from rke2_acceptance.cluster.inventory.cluster import Cluster, Node
+lazy from rke2_acceptance.cluster.queries.findings import Findings
+lazy from rke2_acceptance.cluster.queries.kube.pods import PodSummary
+lazy from rke2_acceptance.cluster.queries.prefetch import BatchClient
+lazy from rke2_acceptance.operations.restore.context import RestoreContext
+lazy from rke2_acceptance.operations.restore.state import NodeState
 
 # These are the health checks of nodes, pods, the leaders' Leases, volumes, controllers and DNS.
 _WORKLOAD_CHECKS: Final = ("H16", "H17", "H18", "H20", "H30", "H31")

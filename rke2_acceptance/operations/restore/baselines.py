@@ -1,20 +1,14 @@
 """Compares the servers with how they were when the restore first saw them. This is pure."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
+from collections.abc import Iterable, Iterator
 
 from rke2_acceptance.cluster.queries.findings import Finding, Fix, Hint
 from rke2_acceptance.components.nodes.startup import RESTORE_GUARD_FILE
 from rke2_acceptance.operations.restore import conditions
 from rke2_acceptance.operations.restore.attempt import Baseline
 from rke2_acceptance.operations.restore.state import MEMBER_SIGN_PREFIX
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator
-
-    from rke2_acceptance.operations.restore.attempt import Attempt
-    from rke2_acceptance.operations.restore.state import NodeState, Observation
+lazy from rke2_acceptance.operations.restore.attempt import Attempt
+lazy from rke2_acceptance.operations.restore.state import NodeState, Observation
 
 
 def record_baselines(attempt: Attempt, observation: Observation) -> None:

@@ -1,13 +1,12 @@
 """The checks of `restore before` that are about the nodes and the attempt."""
 
-from __future__ import annotations
-
 import re
 import shutil
+from collections.abc import Iterable, Iterator
 from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path, PurePosixPath
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 import msgspec
 
@@ -34,14 +33,10 @@ from rke2_acceptance.operations.restore.settings import check_correctable
 from rke2_acceptance.operations.restore.summary import record_summary
 from rke2_acceptance.operations.restore.takeover_commands import show_exits
 from rke2_acceptance.procedures.rolls.version import parse_kubernetes_version
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator
-
-    from rke2_acceptance.cluster.inventory.cluster import Node
-    from rke2_acceptance.cluster.queries.requests import CommandResult
-    from rke2_acceptance.operations.restore.context import RestoreContext
-    from rke2_acceptance.operations.restore.state import AttemptRecord, NodeState
+lazy from rke2_acceptance.cluster.inventory.cluster import Node
+lazy from rke2_acceptance.cluster.queries.requests import CommandResult
+lazy from rke2_acceptance.operations.restore.context import RestoreContext
+lazy from rke2_acceptance.operations.restore.state import AttemptRecord, NodeState
 
 _DEFAULT_QUOTA_BYTES: Final = 2 << 30
 _MAX_NAMES: Final = 10

@@ -1,8 +1,6 @@
 """Checks and descriptions of an observation that several steps of a restore share."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
+from collections.abc import Iterable, Iterator, Mapping
 
 from rke2_acceptance.cluster.queries.findings import Finding, Fix, Hint, Level, split_into_findings
 from rke2_acceptance.cluster.queries.known_causes import Log
@@ -11,13 +9,9 @@ from rke2_acceptance.components.etcd.majority import count_quorum
 from rke2_acceptance.operations.diagnosis.examination.log_reader import format_log_command
 from rke2_acceptance.operations.restore.actions import Wait
 from rke2_acceptance.operations.restore.scripts import STATE_DIR
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator, Mapping
-
-    from rke2_acceptance.cluster.inventory.cluster import Cluster
-    from rke2_acceptance.operations.restore.attempt import Attempt
-    from rke2_acceptance.operations.restore.state import NodeState, Observation
+lazy from rke2_acceptance.cluster.inventory.cluster import Cluster
+lazy from rke2_acceptance.operations.restore.attempt import Attempt
+lazy from rke2_acceptance.operations.restore.state import NodeState, Observation
 
 
 def format_acceptance_hint(name: str) -> Hint:

@@ -1,10 +1,10 @@
 """The command line of one step of a restore, and the context that its gates share."""
 
-from __future__ import annotations
-
+from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass, field, replace
 from functools import partial
-from typing import TYPE_CHECKING, Final
+from pathlib import Path
+from typing import Final
 
 from msgspec import structs
 
@@ -24,21 +24,16 @@ from rke2_acceptance.operations.restore.positions import read_positions, read_re
 from rke2_acceptance.operations.restore.survivors import is_comparison_due
 from rke2_acceptance.records.applylog.record import LineKind
 from rke2_acceptance.records.applylog.restore import ACCEPTED, HEADLINE, OPEN_RESTORE, ROWS
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable, Mapping
-    from pathlib import Path
-
-    from rke2_acceptance.cluster.inventory.cluster import Cluster
-    from rke2_acceptance.cluster.queries.context import Check
-    from rke2_acceptance.cluster.transport.remote_client import RemoteClient
-    from rke2_acceptance.components.backup.contents import Contents
-    from rke2_acceptance.components.backup.image import Progress
-    from rke2_acceptance.operations.restore.attempt import Workspace
-    from rke2_acceptance.operations.restore.commands import CommandFormatter
-    from rke2_acceptance.operations.restore.state import Observation
-    from rke2_acceptance.records.applylog.state.drills import LeftoverLocks
-    from rke2_acceptance.records.applylog.state.log_state import LogState
+lazy from rke2_acceptance.cluster.inventory.cluster import Cluster
+lazy from rke2_acceptance.cluster.queries.context import Check
+lazy from rke2_acceptance.cluster.transport.remote_client import RemoteClient
+lazy from rke2_acceptance.components.backup.contents import Contents
+lazy from rke2_acceptance.components.backup.image import Progress
+lazy from rke2_acceptance.operations.restore.attempt import Workspace
+lazy from rke2_acceptance.operations.restore.commands import CommandFormatter
+lazy from rke2_acceptance.operations.restore.state import Observation
+lazy from rke2_acceptance.records.applylog.state.drills import LeftoverLocks
+lazy from rke2_acceptance.records.applylog.state.log_state import LogState
 
 _MAX_SENTENCE_LENGTH: Final = 600
 

@@ -8,10 +8,8 @@ endpoints within a minute of the API's return, and their pods a few minutes late
 therefore leaves them running, and ends only the control plane's static pods.
 """
 
-from __future__ import annotations
-
+from collections.abc import Callable, Iterator
 from dataclasses import dataclass
-from typing import TYPE_CHECKING
 
 from rke2_acceptance.cluster.queries.findings import Finding, Hint, Level
 from rke2_acceptance.components.nodes.killall import check_killall_is_safe
@@ -36,13 +34,9 @@ from rke2_acceptance.operations.restore.actions import (
     build_stop,
 )
 from rke2_acceptance.operations.restore.rejoin import Rejoin, stop_without_restored_database
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator
-
-    from rke2_acceptance.cluster.inventory.cluster import Cluster
-    from rke2_acceptance.operations.restore.attempt import Attempt
-    from rke2_acceptance.operations.restore.state import NodeState, Observation
+lazy from rke2_acceptance.cluster.inventory.cluster import Cluster
+lazy from rke2_acceptance.operations.restore.attempt import Attempt
+lazy from rke2_acceptance.operations.restore.state import NodeState, Observation
 
 
 def choose_next(

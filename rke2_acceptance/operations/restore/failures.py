@@ -1,10 +1,9 @@
 """Explains why a printed command has failed or a reset is taking long, and names a way on."""
 
-from __future__ import annotations
-
 import re
+from collections.abc import Collection
 from contextlib import suppress
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from rke2_acceptance.cluster.queries.findings import Finding, Fix
 from rke2_acceptance.cluster.queries.host.units import format_unit_hint, get_rke2_unit_name
@@ -15,14 +14,10 @@ from rke2_acceptance.operations.diagnosis.examination.advice import interpret_li
 from rke2_acceptance.operations.diagnosis.examination.log_reader import build_log_requests, read_log
 from rke2_acceptance.operations.diagnosis.examination.reduction import find_decisive_lines
 from rke2_acceptance.operations.restore.conditions import format_acceptance_hint, format_off_hint
-
-if TYPE_CHECKING:
-    from collections.abc import Collection
-
-    from rke2_acceptance.operations.restore.attempt import Attempt
-    from rke2_acceptance.operations.restore.commands import CommandFailure
-    from rke2_acceptance.operations.restore.context import RestoreContext
-    from rke2_acceptance.operations.restore.state import NodeState
+lazy from rke2_acceptance.operations.restore.attempt import Attempt
+lazy from rke2_acceptance.operations.restore.commands import CommandFailure
+lazy from rke2_acceptance.operations.restore.context import RestoreContext
+lazy from rke2_acceptance.operations.restore.state import NodeState
 
 _WEBHOOK: Final = re.compile(r'webhook "([a-z0-9.-]+)"')
 _RISK_BY_STEP: Final = {

@@ -4,21 +4,15 @@ Only the servers are asked, so every operator gets the same answer, whichever lo
 commands of an `Action` are steps of the drill's `seal.sh`.
 """
 
-from __future__ import annotations
-
+from collections.abc import Iterator
 from dataclasses import dataclass
-from typing import TYPE_CHECKING
 
 from rke2_acceptance.cluster.queries.findings import Finding, Hint
 from rke2_acceptance.operations.restore import conditions
 from rke2_acceptance.operations.restore.actions import Action, Done, NodeCommand, Stop, Wait
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
-
-    from rke2_acceptance.cluster.inventory.cluster import Cluster
-    from rke2_acceptance.operations.restore.actions import Decision
-    from rke2_acceptance.operations.restore.state import NodeState, Observation
+lazy from rke2_acceptance.cluster.inventory.cluster import Cluster
+lazy from rke2_acceptance.operations.restore.actions import Decision
+lazy from rke2_acceptance.operations.restore.state import NodeState, Observation
 
 
 def list_drill_runs(observation: Observation) -> list[str]:

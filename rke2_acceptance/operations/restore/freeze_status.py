@@ -1,11 +1,10 @@
 """The part of `restore status` that leads out of a FREEZE. It changes nothing on the servers."""
 
-from __future__ import annotations
-
 import re
 import shlex
+from collections.abc import Sequence
 from dataclasses import replace
-from typing import TYPE_CHECKING, Final, Literal
+from typing import Final, Literal
 
 import msgspec
 
@@ -30,11 +29,7 @@ from rke2_acceptance.records.applylog.liveness import may_run_be_alive
 from rke2_acceptance.records.applylog.restore import DRILL_STEP, NORMAL_START_OF
 from rke2_acceptance.records.applylog.state.drills import LeftoverLocks
 from rke2_acceptance.records.applylog.state.restores import NextStep
-
-if TYPE_CHECKING:
-    from collections.abc import Sequence
-
-    from rke2_acceptance.operations.restore.context import RestoreContext
+lazy from rke2_acceptance.operations.restore.context import RestoreContext
 
 _RESTORED_FILE: Final = re.compile(r'"restored snapshot".*"path": ?"[^"]*/([\w.-]+)"', re.ASCII)
 _SECOND_RESTORE: Final = "not offered until option 1 has succeeded or option 3 was decided"

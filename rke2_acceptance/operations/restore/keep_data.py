@@ -6,14 +6,14 @@ leaves a flag that blocks a second try, and keeps the cluster's id.
 The last writes of a server that has crashed may be only in its write-ahead log, which is not read.
 """
 
-from __future__ import annotations
-
 import os
 import posixpath
 import tempfile
+from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager, suppress
+from datetime import datetime
 from pathlib import Path
-from typing import TYPE_CHECKING, BinaryIO, Final
+from typing import BinaryIO, Final
 
 from rke2_acceptance.cluster.queries.findings import Finding, Fix, Hint, Level
 from rke2_acceptance.cluster.queries.secrets import without_traceback
@@ -33,15 +33,10 @@ from rke2_acceptance.operations.restore.attempt import prepare_directory
 from rke2_acceptance.operations.restore.positions import describe_read_error, read_positions
 from rke2_acceptance.operations.restore.private_files import remove_stale_parts
 from rke2_acceptance.operations.restore.sources import compute_sha256, list_numbered_paths
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
-    from datetime import datetime
-
-    from rke2_acceptance.components.backup.contents import Contents
-    from rke2_acceptance.components.backup.image import Download
-    from rke2_acceptance.components.backup.saved_token import SavedToken
-    from rke2_acceptance.operations.restore.context import RestoreContext
+lazy from rke2_acceptance.components.backup.contents import Contents
+lazy from rke2_acceptance.components.backup.image import Download
+lazy from rke2_acceptance.components.backup.saved_token import SavedToken
+lazy from rke2_acceptance.operations.restore.context import RestoreContext
 
 _USE_SNAPSHOT: Final = Hint(
     "to restore a snapshot instead, replace --keep-data with --snapshot=FILE"

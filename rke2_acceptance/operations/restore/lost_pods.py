@@ -1,11 +1,10 @@
 """Lists the running pods that a restore ends, because the snapshot does not have their UIDs."""
 
-from __future__ import annotations
-
 import re
+from collections.abc import Iterable, Iterator
 from contextlib import suppress
 from dataclasses import dataclass, replace
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from rke2_acceptance.cluster.queries.kube.lists import read_pages, request_list
 from rke2_acceptance.cluster.queries.kube.pod_model import PodObject
@@ -22,12 +21,8 @@ from rke2_acceptance.components.backup.contents import clean_name
 from rke2_acceptance.components.nodes.installation import Installation
 from rke2_acceptance.components.nodes.private_files import build_root_request
 from rke2_acceptance.components.restore_drill.verification import parse_pod_sandboxes
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator
-
-    from rke2_acceptance.operations.restore.context import RestoreContext
-    from rke2_acceptance.operations.restore.state import NodeState
+lazy from rke2_acceptance.operations.restore.context import RestoreContext
+lazy from rke2_acceptance.operations.restore.state import NodeState
 
 _MAX_PODS: Final = 10
 _MAX_NODES: Final = 5

@@ -6,23 +6,17 @@ servers also look like members once they have overwritten the restored data, so 
 first.
 """
 
-from __future__ import annotations
-
 import re
+from collections.abc import Iterator
 from dataclasses import replace
-from typing import TYPE_CHECKING
 
 from rke2_acceptance.cluster.queries.finding_codes import FindingCode
 from rke2_acceptance.cluster.queries.findings import Finding, Fix, Hint, Level, split_into_findings
 from rke2_acceptance.components.etcd.majority import count_quorum
 from rke2_acceptance.operations.restore import conditions, scripts, sightings
 from rke2_acceptance.operations.restore.actions import Action, NodeCommand
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
-
-    from rke2_acceptance.operations.restore.attempt import Attempt
-    from rke2_acceptance.operations.restore.state import EtcdMember, NodeState, Observation
+lazy from rke2_acceptance.operations.restore.attempt import Attempt
+lazy from rke2_acceptance.operations.restore.state import EtcdMember, NodeState, Observation
 
 
 def list_members(attempt: Attempt, observation: Observation) -> tuple[EtcdMember, ...] | None:

@@ -1,14 +1,13 @@
 """Observes the nodes during a restore. It needs only SSH, and changes nothing."""
 
-from __future__ import annotations
-
 import hashlib
 import re
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from datetime import UTC, datetime
 from functools import partial
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from rke2_acceptance.cluster.queries.finding_codes import FindingCode
 from rke2_acceptance.cluster.queries.findings import Finding, split_into_findings
@@ -59,14 +58,9 @@ from rke2_acceptance.operations.restore.state import (
     RestoredObjects,
 )
 from rke2_acceptance.operations.roll_checks.plans import Plan, parse_plans
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable, Mapping, Sequence
-
-    from rke2_acceptance.cluster.inventory.access import Rke2Paths
-    from rke2_acceptance.cluster.inventory.cluster import Cluster, Node
-    from rke2_acceptance.operations.restore.attempt import Attempt
-
+lazy from rke2_acceptance.cluster.inventory.access import Rke2Paths
+lazy from rke2_acceptance.cluster.inventory.cluster import Cluster, Node
+lazy from rke2_acceptance.operations.restore.attempt import Attempt
 
 _WRONG_TOKEN: Final = re.compile(r"different token|failed to decrypt|token mismatch")
 _PROBE_SECONDS: Final = 3.0

@@ -4,22 +4,17 @@ The restored server's etcd is then a member of the old cluster again. But its AP
 client that has used it, still has the restored data in its cache.
 """
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, Final
+from collections.abc import Iterator
+from typing import Final
 
 from rke2_acceptance.cluster.queries.findings import Finding, Hint
 from rke2_acceptance.components.etcd.majority import count_quorum
 from rke2_acceptance.operations.restore import conditions, members, scripts
 from rke2_acceptance.operations.restore.actions import Action, NodeCommand, Stop, Wait, build_stop
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
-
-    from rke2_acceptance.operations.restore.actions import Decision
-    from rke2_acceptance.operations.restore.attempt import Attempt
-    from rke2_acceptance.operations.restore.rejoin import Rejoin
-    from rke2_acceptance.operations.restore.state import NodeState, Observation
+lazy from rke2_acceptance.operations.restore.actions import Decision
+lazy from rke2_acceptance.operations.restore.attempt import Attempt
+lazy from rke2_acceptance.operations.restore.rejoin import Rejoin
+lazy from rke2_acceptance.operations.restore.state import NodeState, Observation
 
 LOSS: Final = "Every write since the reset is lost."
 

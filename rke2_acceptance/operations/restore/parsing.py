@@ -1,11 +1,10 @@
 """Parses what `observe.sh` prints. All of it is untrusted text from a host."""
 
-from __future__ import annotations
-
 import hashlib
 import re
 from collections import defaultdict
-from typing import TYPE_CHECKING, Final
+from collections.abc import Iterable
+from typing import Final
 
 import msgspec
 
@@ -24,11 +23,7 @@ from rke2_acceptance.operations.restore.state import (
     HistoryEntry,
     NodeState,
 )
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable
-
-    from rke2_acceptance.cluster.inventory.cluster import Cluster, Node
+lazy from rke2_acceptance.cluster.inventory.cluster import Cluster, Node
 
 OBJECT_NAME: Final = re.compile(r"[a-z0-9][a-z0-9.-]{0,252}")
 """Only such a name from a host or a snapshot may become part of a printed command."""

@@ -1,17 +1,11 @@
 """The requests of a step of a restore, for `--plan`."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
-
 from rke2_acceptance.cluster.inventory.access import Rke2Paths
 from rke2_acceptance.components.nodes.startup import build_startup_request
 from rke2_acceptance.operations.restore.attempt import Attempt
 from rke2_acceptance.operations.restore.observation import build_observation_request
 from rke2_acceptance.operations.restore.takeover import build_save_request
-
-if TYPE_CHECKING:
-    from rke2_acceptance.drills.sandbox.dry_run import DryRunSandbox
+lazy from rke2_acceptance.drills.sandbox.dry_run import DryRunSandbox
 
 
 def plan_restore_step(sandbox: DryRunSandbox) -> None:

@@ -1,9 +1,6 @@
 """Adds the position of each server's database to an observation. It reads only a few pages."""
 
-from __future__ import annotations
-
 from dataclasses import replace
-from typing import TYPE_CHECKING
 
 from rke2_acceptance.cluster.queries.findings import split_into_findings
 from rke2_acceptance.cluster.queries.secrets import without_traceback
@@ -12,11 +9,9 @@ from rke2_acceptance.components.backup.errors import CorruptDatabaseError, Snaps
 from rke2_acceptance.components.backup.member_database import RemoteFile, read_position
 from rke2_acceptance.operations.restore.parsing import build_member
 from rke2_acceptance.operations.restore.survivors import find_database, list_survivors
-
-if TYPE_CHECKING:
-    from rke2_acceptance.cluster.inventory.cluster import Cluster
-    from rke2_acceptance.cluster.queries.prefetch import BatchClient
-    from rke2_acceptance.operations.restore.state import EtcdMember, Observation
+lazy from rke2_acceptance.cluster.inventory.cluster import Cluster
+lazy from rke2_acceptance.cluster.queries.prefetch import BatchClient
+lazy from rke2_acceptance.operations.restore.state import EtcdMember, Observation
 
 
 @without_traceback

@@ -1,18 +1,14 @@
 """The files with secrets that a restore leaves on the workstation, outside its workspace."""
 
-from __future__ import annotations
-
 import glob
 import os
 import re
+from collections.abc import Iterator
 from contextlib import suppress
 from pathlib import Path
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
-if TYPE_CHECKING:
-    from collections.abc import Iterator
-
-    from rke2_acceptance.operations.restore.context import RestoreContext
+lazy from rke2_acceptance.operations.restore.context import RestoreContext
 
 _PATTERNS: Final = ("kept-data-*", "server-token*", "before-restore-*")
 # `--keep-data` and the printed commands put their process ID into the name of a partial copy.

@@ -7,11 +7,10 @@ For a rebuilt node, only the password's Secret is deleted, since deleting a serv
 removes its etcd member.
 """
 
-from __future__ import annotations
-
+from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 from functools import cached_property
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from rke2_acceptance.cluster.queries.findings import Diagnose, Finding, Hint
 from rke2_acceptance.cluster.queries.host.units import format_unit_hint, get_rke2_unit_name
@@ -27,13 +26,9 @@ from rke2_acceptance.operations.restore.actions import (
 )
 from rke2_acceptance.operations.restore.failures import describe_crash_loop
 from rke2_acceptance.operations.restore.state import RestoredObjects
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator
-
-    from rke2_acceptance.cluster.inventory.cluster import Cluster
-    from rke2_acceptance.operations.restore.attempt import Attempt
-    from rke2_acceptance.operations.restore.state import NodeState, Observation
+lazy from rke2_acceptance.cluster.inventory.cluster import Cluster
+lazy from rke2_acceptance.operations.restore.attempt import Attempt
+lazy from rke2_acceptance.operations.restore.state import NodeState, Observation
 
 # An agent usually starts within seconds. The other servers wait this long for one that does not.
 _AGENT_START_SECONDS: Final = 90

@@ -14,22 +14,17 @@ A node waits for its own restarted pods with its kubelet's credentials. A wait i
 one action for each node.
 """
 
-from __future__ import annotations
-
 import re
-from typing import TYPE_CHECKING, Final
+from collections.abc import Iterable, Iterator
+from typing import Final
 
 from rke2_acceptance.cluster.queries.findings import Finding, Fix, Hint
 from rke2_acceptance.common.messages.text import format_first_names
 from rke2_acceptance.components.etcd.reclaim import format_crictl
 from rke2_acceptance.operations.restore import conditions, scripts, settings
 from rke2_acceptance.operations.restore.actions import Action, NodeCommand
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator
-
-    from rke2_acceptance.operations.restore.attempt import Attempt
-    from rke2_acceptance.operations.restore.state import NodeState, Observation
+lazy from rke2_acceptance.operations.restore.attempt import Attempt
+lazy from rke2_acceptance.operations.restore.state import NodeState, Observation
 
 _RISK: Final = "stale-caches"
 # The nodes are not all observed at the same moment.

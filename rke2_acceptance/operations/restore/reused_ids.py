@@ -5,21 +5,16 @@ restore on one server therefore keeps both. If the old servers then boot and ele
 takes the restored server for a follower that lags, and sends it the old database.
 """
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, Final
+from collections.abc import Iterable, Iterator
+from typing import Final
 
 from rke2_acceptance.cluster.queries.findings import Finding, Hint
 from rke2_acceptance.components.etcd.majority import count_quorum
 from rke2_acceptance.operations.restore.positions import read_recorded_members
 from rke2_acceptance.operations.restore.survivors import list_survivors
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator
-
-    from rke2_acceptance.operations.restore.attempt import Attempt
-    from rke2_acceptance.operations.restore.context import RestoreContext
-    from rke2_acceptance.operations.restore.state import EtcdMember
+lazy from rke2_acceptance.operations.restore.attempt import Attempt
+lazy from rke2_acceptance.operations.restore.context import RestoreContext
+lazy from rke2_acceptance.operations.restore.state import EtcdMember
 
 RISK: Final = "reused-ids"
 _UNKNOWN_ID: Final = 0

@@ -6,10 +6,9 @@ A rollback stages image archives instead of pulling images, because containerd m
 failed upgrade.
 """
 
-from __future__ import annotations
-
 import math
-from typing import TYPE_CHECKING, Final
+from collections.abc import Iterable, Iterator
+from typing import Final
 
 from rke2_acceptance.cluster.queries.findings import Finding, Fix, Hint
 from rke2_acceptance.common.messages.text import format_first_names
@@ -21,12 +20,8 @@ from rke2_acceptance.operations.restore.actions import (
     build_stop,
 )
 from rke2_acceptance.operations.restore.conditions import format_acceptance_hint
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator
-
-    from rke2_acceptance.operations.restore.attempt import Attempt
-    from rke2_acceptance.operations.restore.state import NodeState, Observation
+lazy from rke2_acceptance.operations.restore.attempt import Attempt
+lazy from rke2_acceptance.operations.restore.state import NodeState, Observation
 
 _PARALLEL_DRAINS: Final = 16
 """Each drain is a kubectl process on a server, whose memory limits their number."""

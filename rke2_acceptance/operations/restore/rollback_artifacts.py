@@ -1,20 +1,16 @@
 """Chooses and verifies the files of a release in the directory that `--artifacts` names."""
 
-from __future__ import annotations
-
 import hashlib
 import re
 import tarfile
 import zlib
+from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Final
+from pathlib import Path
+from typing import Final
 from urllib.parse import quote
 
 from rke2_acceptance.cluster.queries.findings import Finding, Fix
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator
-    from pathlib import Path
 
 _RELEASES_URL: Final = "https://github.com/rancher/rke2/releases/tag"
 _MAX_CHECKSUM_BYTES: Final = 1 << 20

@@ -1,14 +1,13 @@
 """The checks of `restore before` that only a rollback needs."""
 
-from __future__ import annotations
-
 import os
 import re
 import shlex
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from pathlib import Path
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from rke2_acceptance.cluster.queries.findings import Finding, Fix
 from rke2_acceptance.cluster.queries.requests import HostCommand
@@ -23,13 +22,9 @@ from rke2_acceptance.operations.restore.rollback_artifacts import Artifacts
 from rke2_acceptance.operations.restore.state import AttemptRecord
 from rke2_acceptance.operations.roll_checks.plans import Plan, parse_plans
 from rke2_acceptance.procedures.rolls.version import Rke2Version
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator, Mapping, Sequence
-
-    from rke2_acceptance.operations.restore.attempt import Attempt
-    from rke2_acceptance.operations.restore.context import RestoreContext
-    from rke2_acceptance.operations.restore.state import NodeState
+lazy from rke2_acceptance.operations.restore.attempt import Attempt
+lazy from rke2_acceptance.operations.restore.context import RestoreContext
+lazy from rke2_acceptance.operations.restore.state import NodeState
 
 INSTALLER_FILE: Final = "install.sh"
 """The name under which release 0.4.0 expects RKE2's install script in the workspace."""

@@ -1,17 +1,12 @@
 """Connects a restore with the cluster's roll: a rollback starts from it, and a reset ends it."""
 
-from __future__ import annotations
-
 from contextlib import suppress
-from typing import TYPE_CHECKING
 
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.procedures.rolls.events import EventType, RollEvent, RollKind
 from rke2_acceptance.procedures.rolls.store import RollConflictError, RollStore
-
-if TYPE_CHECKING:
-    from rke2_acceptance.operations.restore.context import RestoreContext
-    from rke2_acceptance.procedures.rolls.state import Roll
+lazy from rke2_acceptance.operations.restore.context import RestoreContext
+lazy from rke2_acceptance.procedures.rolls.state import Roll
 
 
 def find_latest_upgrade(ctx: RestoreContext) -> Roll | None:

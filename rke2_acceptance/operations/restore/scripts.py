@@ -9,25 +9,20 @@ on disk only after it has written its reset flag. Only `db/etcd` is set aside, w
 `db` is a mount point.
 """
 
-from __future__ import annotations
-
 import shlex
+from collections.abc import Mapping
 from functools import cache
 from pathlib import Path
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from rke2_acceptance.cluster.queries.host.units import get_rke2_unit_name
 from rke2_acceptance.components.nodes.killall import read_killall_functions
 from rke2_acceptance.components.restore_drill.reset import read_reset_functions
 from rke2_acceptance.components.restore_drill.seal import SEAL_DIR
-
-if TYPE_CHECKING:
-    from collections.abc import Mapping
-
-    from rke2_acceptance.cluster.inventory.access import Rke2Paths
-    from rke2_acceptance.cluster.inventory.cluster import Cluster, Node
-    from rke2_acceptance.operations.restore.attempt import Attempt
-    from rke2_acceptance.operations.restore.state import NodeState
+lazy from rke2_acceptance.cluster.inventory.access import Rke2Paths
+lazy from rke2_acceptance.cluster.inventory.cluster import Cluster, Node
+lazy from rke2_acceptance.operations.restore.attempt import Attempt
+lazy from rke2_acceptance.operations.restore.state import NodeState
 
 STATE_DIR: Final = "/var/lib/rke2-restore"
 """It is outside RKE2's directories, so that the guard outlasts their removal."""

@@ -1,13 +1,7 @@
 """Says what the gates of a restore have observed, for their rows in the report."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
-
 from rke2_acceptance.common.messages.text import count_and_name
-
-if TYPE_CHECKING:
-    from rke2_acceptance.operations.restore.context import RestoreContext
+lazy from rke2_acceptance.operations.restore.context import RestoreContext
 
 
 def describe_nodes(ctx: RestoreContext) -> str:

@@ -1,20 +1,15 @@
 """Decides whether a node's `server` and token let it join the restored cluster. This is pure."""
 
-from __future__ import annotations
-
 import re
-from typing import TYPE_CHECKING, Final
+from collections.abc import Iterator
+from typing import Final
 
 from rke2_acceptance.cluster.queries.findings import Finding, Fix, Level
 from rke2_acceptance.operations.restore import scripts
 from rke2_acceptance.operations.restore.actions import NodeCommand
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
-
-    from rke2_acceptance.cluster.inventory.cluster import Cluster
-    from rke2_acceptance.operations.restore.attempt import Attempt
-    from rke2_acceptance.operations.restore.state import NodeState
+lazy from rke2_acceptance.cluster.inventory.cluster import Cluster
+lazy from rke2_acceptance.operations.restore.attempt import Attempt
+lazy from rke2_acceptance.operations.restore.state import NodeState
 
 _SERVER_URL: Final = re.compile(
     r"https://(?:(\w[\w.-]*)|\[([0-9a-fA-F:.]+)\])(?::(\d{1,5}))?/?", re.ASCII

@@ -6,18 +6,13 @@ and the time of the sighting that someone has accepted. Both only grow, so copie
 several workstations can be merged. This is pure.
 """
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, Final
+from collections.abc import Iterable, Iterator, Sequence
+from typing import Final
 
 from rke2_acceptance.cluster.queries.findings import Finding, Hint
 from rke2_acceptance.operations.restore import conditions, survivors
 from rke2_acceptance.operations.restore.attempt import Attempt
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator, Sequence
-
-    from rke2_acceptance.operations.restore.state import Observation
+lazy from rke2_acceptance.operations.restore.state import Observation
 
 RISK: Final = "lost-writes"
 

@@ -1,12 +1,10 @@
 """The checks of `restore before` that are about the snapshot. They fill in the attempt."""
 
-from __future__ import annotations
-
 import os
 import posixpath
+from collections.abc import Iterator
 from contextlib import suppress
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 from rke2_acceptance.cluster.inventory.parts import Part
 from rke2_acceptance.cluster.queries.findings import Finding, Fix, Hint, Level, require_no_findings
@@ -33,12 +31,8 @@ from rke2_acceptance.operations.restore.sources import SnapshotFinder, SnapshotS
 from rke2_acceptance.operations.restore.survivors import list_servers_with_quorum, list_survivors
 from rke2_acceptance.operations.roll_checks.snapshots import get_copy_location
 from rke2_acceptance.records.applylog.state.valid_records import get_line_identity
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
-
-    from rke2_acceptance.components.backup.saved_token import SavedToken
-    from rke2_acceptance.operations.restore.context import RestoreContext
+lazy from rke2_acceptance.components.backup.saved_token import SavedToken
+lazy from rke2_acceptance.operations.restore.context import RestoreContext
 
 
 def check_snapshot_restorable(ctx: RestoreContext) -> Iterator[Finding]:

@@ -1,26 +1,21 @@
 """Finds the snapshot that an operator has named, on the workstation or on the hosts."""
 
-from __future__ import annotations
-
 import hashlib
 import os
 import posixpath
+from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from itertools import count
 from pathlib import Path
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.common.messages.text import sanitize
 from rke2_acceptance.common.messages.times import format_minute
 from rke2_acceptance.components.nodes.private_files import is_absolute_path
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator, Sequence
-
-    from rke2_acceptance.components.etcd.snapshot_files import SnapshotFile, SnapshotFiles
-    from rke2_acceptance.operations.restore.state import NodeState
+lazy from rke2_acceptance.components.etcd.snapshot_files import SnapshotFile, SnapshotFiles
+lazy from rke2_acceptance.operations.restore.state import NodeState
 
 _MAX_LISTED: Final = 10
 _MAX_NAME_LENGTH: Final = 200

@@ -1,24 +1,19 @@
 """What the suite has observed of the nodes during a restore. These are plain values."""
 
-from __future__ import annotations
-
+from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
-from typing import TYPE_CHECKING, Final
+from datetime import datetime
+from typing import Final
 
 from rke2_acceptance.cluster.inventory.access import Rke2Paths
 from rke2_acceptance.cluster.inventory.cluster import Role
 from rke2_acceptance.components.nodes.rke2_config import CONFIG_PATH
 from rke2_acceptance.operations.restore.attempt import Attempt
-
-if TYPE_CHECKING:
-    from collections.abc import Mapping
-    from datetime import datetime
-
-    from rke2_acceptance.cluster.inventory.cluster import Node
-    from rke2_acceptance.components.backup.member_database import DatabasePosition
-    from rke2_acceptance.components.nodes.api import Readyz
-    from rke2_acceptance.components.nodes.setting_values import TokenDigest
-    from rke2_acceptance.operations.diagnosis.examination.failed_start import FailedStart
+lazy from rke2_acceptance.cluster.inventory.cluster import Node
+lazy from rke2_acceptance.components.backup.member_database import DatabasePosition
+lazy from rke2_acceptance.components.nodes.api import Readyz
+lazy from rke2_acceptance.components.nodes.setting_values import TokenDigest
+lazy from rke2_acceptance.operations.diagnosis.examination.failed_start import FailedStart
 
 MEMBER_SIGN_PREFIX: Final = "member "
 """It begins the one of a server's `reset_signs` that has the name of its etcd member."""

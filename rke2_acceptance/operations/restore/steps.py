@@ -1,11 +1,10 @@
 """Carries out `restore next`, `abandon` and `status`: they observe, decide and report."""
 
-from __future__ import annotations
-
+from collections.abc import Callable, Iterator
 from contextlib import suppress
 from dataclasses import replace
 from functools import partial
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from rke2_acceptance.cluster.inventory.parts import Part
 from rke2_acceptance.cluster.queries.deadline import Deadline
@@ -41,11 +40,7 @@ from rke2_acceptance.operations.restore.takeover_commands import show_exits, sho
 from rke2_acceptance.operations.restore.way_back import choose_way_back, find_failed_reset
 from rke2_acceptance.procedures.gates import FREEZE_ADVICE
 from rke2_acceptance.records.applylog.restore import COMMANDS, HEADLINE, RESTORE_ID
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator
-
-    from rke2_acceptance.operations.restore.state import Observation
+lazy from rke2_acceptance.operations.restore.state import Observation
 
 # A reset usually takes less. After that, `next` returns as soon as the logs show a cause.
 _USUAL_RESET_SECONDS: Final = 180

@@ -1,9 +1,7 @@
 """Records the state of a restore in the log, for its report and for `restore status --json`."""
 
-from __future__ import annotations
-
-from datetime import timedelta
-from typing import TYPE_CHECKING, Final
+from datetime import datetime, timedelta
+from typing import Final
 
 import msgspec
 
@@ -19,15 +17,11 @@ from rke2_acceptance.records.applylog.state.restores import (
     Progress,
     Statement,
 )
-
-if TYPE_CHECKING:
-    from datetime import datetime
-
-    from rke2_acceptance.cluster.inventory.cluster import Node
-    from rke2_acceptance.operations.restore.actions import Decision
-    from rke2_acceptance.operations.restore.attempt import Attempt
-    from rke2_acceptance.operations.restore.context import RestoreContext
-    from rke2_acceptance.operations.restore.state import NodeState, Observation
+lazy from rke2_acceptance.cluster.inventory.cluster import Node
+lazy from rke2_acceptance.operations.restore.actions import Decision
+lazy from rke2_acceptance.operations.restore.attempt import Attempt
+lazy from rke2_acceptance.operations.restore.context import RestoreContext
+lazy from rke2_acceptance.operations.restore.state import NodeState, Observation
 
 _MILESTONE_BY_MARKER: Final = {
     "record": "enrolled",

@@ -4,20 +4,15 @@ A database file has no cluster id, so the members' ids and names tell whether tw
 to one cluster.
 """
 
-from __future__ import annotations
-
 import shlex
-from typing import TYPE_CHECKING, Final
+from collections.abc import Iterator, Mapping
+from typing import Final
 
 from rke2_acceptance.cluster.queries.findings import NO_HINT, Finding, Hint, Level
 from rke2_acceptance.components.etcd.majority import count_quorum
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator, Mapping
-
-    from rke2_acceptance.components.backup.member_database import DatabasePosition
-    from rke2_acceptance.operations.restore.attempt import Attempt
-    from rke2_acceptance.operations.restore.state import NodeState, Observation
+lazy from rke2_acceptance.components.backup.member_database import DatabasePosition
+lazy from rke2_acceptance.operations.restore.attempt import Attempt
+lazy from rke2_acceptance.operations.restore.state import NodeState, Observation
 
 UNREADABLE_INDEX: Final = -1
 """Stands for the index of a database that cannot be read."""

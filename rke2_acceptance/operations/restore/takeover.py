@@ -7,10 +7,7 @@ a finished one. Each server therefore has `shared.json`, and the copy with the h
 counts. The suite itself writes that file, because no printed command runs when `after` passes.
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
-from typing import TYPE_CHECKING
 
 from msgspec import structs
 
@@ -22,12 +19,10 @@ from rke2_acceptance.operations.restore import members, restarts, sightings
 from rke2_acceptance.operations.restore.attempt import Attempt
 from rke2_acceptance.operations.restore.baselines import record_baselines
 from rke2_acceptance.operations.restore.scripts import STATE_DIR
-
-if TYPE_CHECKING:
-    from rke2_acceptance.cluster.inventory.cluster import Cluster, Node
-    from rke2_acceptance.cluster.queries.requests import HostCommand
-    from rke2_acceptance.operations.restore.context import RestoreContext
-    from rke2_acceptance.operations.restore.state import AttemptRecord, Observation
+lazy from rke2_acceptance.cluster.inventory.cluster import Cluster, Node
+lazy from rke2_acceptance.cluster.queries.requests import HostCommand
+lazy from rke2_acceptance.operations.restore.context import RestoreContext
+lazy from rke2_acceptance.operations.restore.state import AttemptRecord, Observation
 
 
 def find_newest_copy(ctx: RestoreContext, attempt_id: str) -> Attempt | None:

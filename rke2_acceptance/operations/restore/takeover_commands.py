@@ -1,12 +1,10 @@
 """Prints the whole commands that take a restore over, or lead out of a stop after its reset."""
 
-from __future__ import annotations
-
 import os
 import shlex
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from msgspec import structs
 
@@ -16,11 +14,8 @@ from rke2_acceptance.operations.restore.attempt import prepare_directory
 from rke2_acceptance.operations.restore.conditions import check_off_servers_are_minority
 from rke2_acceptance.operations.restore.snapshot import create_finder
 from rke2_acceptance.operations.restore.sources import list_numbered_paths
-
-if TYPE_CHECKING:
-    from rke2_acceptance.operations.restore.context import RestoreContext
-    from rke2_acceptance.operations.restore.sources import SnapshotSource
-
+lazy from rke2_acceptance.operations.restore.context import RestoreContext
+lazy from rke2_acceptance.operations.restore.sources import SnapshotSource
 
 # A second restore of the same snapshot needs these acceptances again.
 _LASTING_RISKS: Final = frozenset(

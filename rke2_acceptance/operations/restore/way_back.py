@@ -1,8 +1,6 @@
 """Chooses the next action that takes back a restore which has restored nothing. This is pure."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
+from collections.abc import Callable, Iterator
 
 from rke2_acceptance.cluster.queries.findings import Finding, Fix, Hint
 from rke2_acceptance.cluster.queries.host.units import format_unit_hint, get_rke2_unit_name
@@ -17,13 +15,9 @@ from rke2_acceptance.operations.restore.actions import (
 )
 from rke2_acceptance.operations.restore.attempt import Baseline
 from rke2_acceptance.operations.restore.rejoin import Rejoin
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator
-
-    from rke2_acceptance.cluster.inventory.cluster import Cluster
-    from rke2_acceptance.operations.restore.attempt import Attempt
-    from rke2_acceptance.operations.restore.state import NodeState, Observation
+lazy from rke2_acceptance.cluster.inventory.cluster import Cluster
+lazy from rke2_acceptance.operations.restore.attempt import Attempt
+lazy from rke2_acceptance.operations.restore.state import NodeState, Observation
 
 
 def choose_way_back(

@@ -1,10 +1,7 @@
 """Checks of the versions, labels, taints and encryption at the end of a roll."""
 
-from __future__ import annotations
-
 import shlex
 from collections import Counter
-from typing import TYPE_CHECKING
 
 from rke2_acceptance.cluster.queries.findings import Finding, Findings, Fix, Hint, Level
 from rke2_acceptance.cluster.queries.kube.nodes import Nodes
@@ -27,10 +24,8 @@ from rke2_acceptance.operations.roll_checks.next_node import VERSION_CHECKS
 from rke2_acceptance.operations.roll_checks.sentences import describe_versions
 from rke2_acceptance.operations.roll_checks.waiting import check_each_node
 from rke2_acceptance.procedures.rolls.rules import format_skip_option
-
-if TYPE_CHECKING:
-    from rke2_acceptance.cluster.queries.query import Query
-    from rke2_acceptance.operations.roll_checks.context import RollContext
+lazy from rke2_acceptance.cluster.queries.query import Query
+lazy from rke2_acceptance.operations.roll_checks.context import RollContext
 
 
 def check_etcd(roll: RollContext) -> Query[Findings]:

@@ -1,9 +1,7 @@
 """With `before --token-file`, downloads the roll's snapshot and verifies it in full."""
 
-from __future__ import annotations
-
 from pathlib import Path
-from typing import TYPE_CHECKING, cast
+from typing import cast
 
 import msgspec
 
@@ -15,10 +13,8 @@ from rke2_acceptance.drills.placeholders import make_placeholder
 from rke2_acceptance.operations.backup.check import check_identity
 from rke2_acceptance.operations.backup.summary import summarize_verification
 from rke2_acceptance.records.applylog.backup import SNAPSHOT_FACT
-
-if TYPE_CHECKING:
-    from rke2_acceptance.cluster.queries.prefetch import BatchClient
-    from rke2_acceptance.operations.roll_checks.context import RollContext
+lazy from rke2_acceptance.cluster.queries.prefetch import BatchClient
+lazy from rke2_acceptance.operations.roll_checks.context import RollContext
 
 
 def require_restorable_snapshot(roll: RollContext) -> None:

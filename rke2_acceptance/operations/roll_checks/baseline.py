@@ -10,10 +10,8 @@ The baseline has these keys, and contains no annotation and no Secret:
 - `claim_uids`: the UID of each of those claims. Earlier releases did not record it.
 """
 
-from __future__ import annotations
-
 import re
-from typing import TYPE_CHECKING, Final
+from typing import Final
 from urllib.parse import quote
 
 from rke2_acceptance.cluster.queries.kube import objects
@@ -32,14 +30,12 @@ from rke2_acceptance.operations.roll_checks.workload_states import (
     store_in_baseline,
 )
 from rke2_acceptance.procedures.rolls.state import RELEASE_LABEL
-
-if TYPE_CHECKING:
-    from rke2_acceptance.cluster.inventory.cluster import Cluster, Taint
-    from rke2_acceptance.cluster.queries.findings import Findings
-    from rke2_acceptance.cluster.queries.kube.model import Object
-    from rke2_acceptance.cluster.queries.kube.workloads import Workload
-    from rke2_acceptance.cluster.queries.query import Query
-    from rke2_acceptance.operations.roll_checks.context import RollContext
+lazy from rke2_acceptance.cluster.inventory.cluster import Cluster, Taint
+lazy from rke2_acceptance.cluster.queries.findings import Findings
+lazy from rke2_acceptance.cluster.queries.kube.model import Object
+lazy from rke2_acceptance.cluster.queries.kube.workloads import Workload
+lazy from rke2_acceptance.cluster.queries.query import Query
+lazy from rke2_acceptance.operations.roll_checks.context import RollContext
 
 # The suite, the upgrade controller, RKE2, Kubernetes, kube-vip and hardware discovery change these.
 _MANAGED_LABEL: Final = re.compile(

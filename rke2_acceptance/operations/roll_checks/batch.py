@@ -9,12 +9,11 @@ hold, and the pods must fit on the other nodes. A StatefulSet, or all workloads 
 resource, may have pods on only one agent of a batch, unless a PodDisruptionBudget allows more.
 """
 
-from __future__ import annotations
-
 import re
 from collections import Counter
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from rke2_acceptance.cluster.queries.findings import Finding, Hint
 from rke2_acceptance.cluster.queries.kube import objects
@@ -38,17 +37,13 @@ from rke2_acceptance.operations.roll_checks.plans import find_drained_nodes
 from rke2_acceptance.operations.roll_checks.workload_states import is_system_namespace
 from rke2_acceptance.procedures.rolls.events import RollKind, RollSetting
 from rke2_acceptance.procedures.rolls.rules import list_batch_mates, list_nodes_in_transition
-
-if TYPE_CHECKING:
-    from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
-
-    from rke2_acceptance.cluster.queries.findings import Findings
-    from rke2_acceptance.cluster.queries.kube.model import Object, OwnerReference
-    from rke2_acceptance.cluster.queries.kube.nodes import RegisteredNode
-    from rke2_acceptance.cluster.queries.kube.pod_model import PodObject
-    from rke2_acceptance.cluster.queries.kube.workloads import Budget, Workload
-    from rke2_acceptance.cluster.queries.query import Query
-    from rke2_acceptance.operations.roll_checks.context import RollContext
+lazy from rke2_acceptance.cluster.queries.findings import Findings
+lazy from rke2_acceptance.cluster.queries.kube.model import Object, OwnerReference
+lazy from rke2_acceptance.cluster.queries.kube.nodes import RegisteredNode
+lazy from rke2_acceptance.cluster.queries.kube.pod_model import PodObject
+lazy from rke2_acceptance.cluster.queries.kube.workloads import Budget, Workload
+lazy from rke2_acceptance.cluster.queries.query import Query
+lazy from rke2_acceptance.operations.roll_checks.context import RollContext
 
 _SAVED_PODS: Final = "ready_pods"
 """The key of the fact that says how many Ready pods of each owner an agent had when reserved."""

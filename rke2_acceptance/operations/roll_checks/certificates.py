@@ -1,8 +1,6 @@
 """Checks that a node serves new certificates, and that it still has the cluster's CAs."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
 from rke2_acceptance.cluster.inventory.cluster import Role
 from rke2_acceptance.cluster.queries.commands import RKE2, TLS
@@ -12,11 +10,9 @@ from rke2_acceptance.cluster.transport.adaptation import DATA_DIR
 from rke2_acceptance.common.findings.repairs import Effect
 from rke2_acceptance.components.nodes.certificates import Certificates
 from rke2_acceptance.operations.roll_checks.maintenance import format_advice, get_saved
-
-if TYPE_CHECKING:
-    from rke2_acceptance.cluster.inventory.cluster import Cluster, Node
-    from rke2_acceptance.cluster.queries.query import Query
-    from rke2_acceptance.operations.roll_checks.context import RollContext
+lazy from rke2_acceptance.cluster.inventory.cluster import Cluster, Node
+lazy from rke2_acceptance.cluster.queries.query import Query
+lazy from rke2_acceptance.operations.roll_checks.context import RollContext
 
 _SUPERVISOR: Final = "the supervisor"
 

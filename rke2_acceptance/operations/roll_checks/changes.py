@@ -1,8 +1,6 @@
 """Saves what a node was like before its maintenance, and checks that it has really changed."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from rke2_acceptance.cluster.queries.findings import Finding, Findings, Fix, Hint
 from rke2_acceptance.cluster.queries.host.machine import Machines
@@ -19,11 +17,9 @@ from rke2_acceptance.operations.roll_checks import certificates, replacement
 from rke2_acceptance.operations.roll_checks.disruption import measure_for_roll
 from rke2_acceptance.operations.roll_checks.maintenance import SAVED_STATE, format_advice, get_saved
 from rke2_acceptance.procedures.rolls.events import RollKind
-
-if TYPE_CHECKING:
-    from rke2_acceptance.cluster.inventory.cluster import Node
-    from rke2_acceptance.cluster.queries.query import Query
-    from rke2_acceptance.operations.roll_checks.context import RollContext
+lazy from rke2_acceptance.cluster.inventory.cluster import Node
+lazy from rke2_acceptance.cluster.queries.query import Query
+lazy from rke2_acceptance.operations.roll_checks.context import RollContext
 
 
 def save_state(roll: RollContext) -> Query[Findings]:

@@ -5,10 +5,9 @@ The first server of an upgrade changes CoreDNS, ingress and the CNI for the whol
 server is upgraded.
 """
 
-from __future__ import annotations
-
+from collections.abc import Collection, Mapping
 from datetime import datetime
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
 from rke2_acceptance.cluster.inventory.cluster import Role
 from rke2_acceptance.cluster.queries.findings import Diagnose, Finding, Findings, Level
@@ -42,12 +41,8 @@ from rke2_acceptance.procedures.rolls.events import RollKind
 from rke2_acceptance.procedures.rolls.releases import load_releases
 from rke2_acceptance.procedures.rolls.rules import list_nodes_in_transition
 from rke2_acceptance.procedures.rolls.state import NodeStatus
-
-if TYPE_CHECKING:
-    from collections.abc import Collection, Mapping
-
-    from rke2_acceptance.cluster.queries.query import Query
-    from rke2_acceptance.operations.roll_checks.context import RollContext
+lazy from rke2_acceptance.cluster.queries.query import Query
+lazy from rke2_acceptance.operations.roll_checks.context import RollContext
 
 _NGINX_CHART: Final = "rke2-ingress-nginx"
 _NGINX_RETIRED_SINCE: Final = (1, 36)

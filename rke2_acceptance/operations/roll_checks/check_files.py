@@ -1,25 +1,21 @@
 """Finds the files of a roll's custom checks, and compares them with those that `before` saw."""
 
-from __future__ import annotations
-
 import ast
 import hashlib
 import os
 import warnings
 from codecs import BOM_UTF8
 from collections import Counter
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from pathlib import Path
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from rke2_acceptance.cluster.queries.findings import Finding, Hint
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.common.messages.text import sanitize
 from rke2_acceptance.common.workstation.installation import SUITE_DIR
 from rke2_acceptance.common.workstation.paths import may_exist
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator, Sequence
 
 MAX_FILES: Final = 200
 """The roll stores a name and a hash for each file."""

@@ -1,10 +1,8 @@
 """Compares RKE2's configuration files with the running process, or with the cluster to join."""
 
-from __future__ import annotations
-
+from collections.abc import Iterator
 from functools import partial
 from ipaddress import ip_network
-from typing import TYPE_CHECKING
 
 from rke2_acceptance.cluster.inventory.cluster import Role
 from rke2_acceptance.cluster.inventory.parts import DEFAULT_POD_RANGE, DEFAULT_SERVICE_RANGE, Part
@@ -35,13 +33,9 @@ from rke2_acceptance.components.nodes.startup import Startup
 from rke2_acceptance.components.nodes.tokens import Tokens
 from rke2_acceptance.operations.disruption.settings import get_running_settings
 from rke2_acceptance.operations.roll_checks.maintenance import find_peer, format_advice
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
-
-    from rke2_acceptance.cluster.queries.query import Query
-    from rke2_acceptance.components.nodes.setting_keys import ConfigValues
-    from rke2_acceptance.operations.roll_checks.context import RollContext
+lazy from rke2_acceptance.cluster.queries.query import Query
+lazy from rke2_acceptance.components.nodes.setting_keys import ConfigValues
+lazy from rke2_acceptance.operations.roll_checks.context import RollContext
 
 
 def check_arguments(roll: RollContext) -> Query[Findings]:

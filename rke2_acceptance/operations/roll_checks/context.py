@@ -1,11 +1,9 @@
 """The context of a gate of a roll, which adds the roll, the node, acceptances and health."""
 
-from __future__ import annotations
-
-from collections.abc import Callable
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime
-from typing import TYPE_CHECKING, Any, Final, cast
+from typing import Any, Final, cast
 
 from rke2_acceptance.cluster.inventory.access import (
     Reason,
@@ -38,13 +36,9 @@ from rke2_acceptance.operations.health.context import HealthContext
 from rke2_acceptance.procedures.rolls.events import RollKind
 from rke2_acceptance.procedures.rolls.state import NodeStatus
 from rke2_acceptance.records.applylog.health.results import LEFT_OUT
-
-if TYPE_CHECKING:
-    from collections.abc import Collection, Iterable, Iterator, Mapping
-
-    from rke2_acceptance.cluster.inventory.cluster import Node
-    from rke2_acceptance.procedures.rolls.state import Roll
-    from rke2_acceptance.records.applylog.record import GateRecord
+lazy from rke2_acceptance.cluster.inventory.cluster import Node
+lazy from rke2_acceptance.procedures.rolls.state import Roll
+lazy from rke2_acceptance.records.applylog.record import GateRecord
 
 type RollCheck = Callable[[RollContext], Query[Findings]]
 """A check that yields its requests, like a query, and returns its findings."""

@@ -4,9 +4,7 @@
 when they restart, and cannot read Secrets until then.
 """
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from rke2_acceptance.cluster.queries.commands import RKE2, RKE2_CONFIG
 from rke2_acceptance.cluster.queries.findings import Finding, Findings, Fix, Hint, PermanentFinding
@@ -27,13 +25,11 @@ from rke2_acceptance.components.secrets.encryption import (
 from rke2_acceptance.operations.roll_checks.maintenance import format_advice
 from rke2_acceptance.procedures.rolls.events import RollKind
 from rke2_acceptance.procedures.rolls.state import NodeStatus
-
-if TYPE_CHECKING:
-    from rke2_acceptance.cluster.inventory.cluster import Cluster
-    from rke2_acceptance.cluster.queries.query import Query
-    from rke2_acceptance.cluster.queries.requests import Client
-    from rke2_acceptance.operations.roll_checks.context import RollContext
-    from rke2_acceptance.procedures.rolls.state import Roll
+lazy from rke2_acceptance.cluster.inventory.cluster import Cluster
+lazy from rke2_acceptance.cluster.queries.query import Query
+lazy from rke2_acceptance.cluster.queries.requests import Client
+lazy from rke2_acceptance.operations.roll_checks.context import RollContext
+lazy from rke2_acceptance.procedures.rolls.state import Roll
 
 # The fact that identifies the old key in `before`, and the new one in `node`. A fact whose name
 # contains "key" would be redacted before it is stored.

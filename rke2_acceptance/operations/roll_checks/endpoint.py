@@ -1,9 +1,5 @@
 """Checks that clients can use a server through the endpoint that all servers share."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
-
 from rke2_acceptance.cluster.queries.findings import Fix, PermanentFinding
 from rke2_acceptance.cluster.queries.results import excerpt
 from rke2_acceptance.common.findings.repairs import Edit, Effect
@@ -14,11 +10,9 @@ from rke2_acceptance.components.nodes.start_rules.settings_on_disk import (
     covers_name,
     get_shared_host,
 )
-
-if TYPE_CHECKING:
-    from rke2_acceptance.cluster.queries.findings import Findings
-    from rke2_acceptance.cluster.queries.query import Query
-    from rke2_acceptance.operations.roll_checks.context import RollContext
+lazy from rke2_acceptance.cluster.queries.findings import Findings
+lazy from rke2_acceptance.cluster.queries.query import Query
+lazy from rke2_acceptance.operations.roll_checks.context import RollContext
 
 
 def check_endpoint(roll: RollContext) -> Query[Findings]:

@@ -1,9 +1,5 @@
 """Checks of etcd during a roll, and the advice for when it has lost quorum."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
-
 from rke2_acceptance.cluster.queries.findings import Finding, Findings, Hint
 from rke2_acceptance.cluster.queries.metrics import Metrics
 from rke2_acceptance.cluster.queries.query import Query, or_unknown
@@ -19,10 +15,8 @@ from rke2_acceptance.operations.disruption.control_plane import (
     check_leader_and_alarms,
     describe_members,
 )
-
-if TYPE_CHECKING:
-    from rke2_acceptance.components.etcd.status import MemberState
-    from rke2_acceptance.operations.roll_checks.context import RollContext
+lazy from rke2_acceptance.components.etcd.status import MemberState
+lazy from rke2_acceptance.operations.roll_checks.context import RollContext
 
 
 def query_members(roll: RollContext) -> Query[list[MemberState]]:

@@ -1,9 +1,7 @@
 """Follows the Job of a released node, and explains why it has not finished."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Final
+from typing import Final
 from urllib.parse import quote
 
 from rke2_acceptance.cluster.queries.deadline import Deadline
@@ -24,14 +22,12 @@ from rke2_acceptance.operations.roll_checks.upgrade_jobs import (
     format_kubectl_for_node,
     has_started,
 )
-
-if TYPE_CHECKING:
-    from rke2_acceptance.cluster.queries.kube.pod_model import ContainerStatus
-    from rke2_acceptance.cluster.queries.kube.workloads import Job
-    from rke2_acceptance.cluster.queries.query import Query
-    from rke2_acceptance.operations.roll_checks.context import RollContext
-    from rke2_acceptance.operations.roll_checks.plans import Plan
-    from rke2_acceptance.operations.roll_checks.upgrade_jobs import ControllerState
+lazy from rke2_acceptance.cluster.queries.kube.pod_model import ContainerStatus
+lazy from rke2_acceptance.cluster.queries.kube.workloads import Job
+lazy from rke2_acceptance.cluster.queries.query import Query
+lazy from rke2_acceptance.operations.roll_checks.context import RollContext
+lazy from rke2_acceptance.operations.roll_checks.plans import Plan
+lazy from rke2_acceptance.operations.roll_checks.upgrade_jobs import ControllerState
 
 _LOG_LINES: Final = 3
 _LOG_BYTES: Final = 4096

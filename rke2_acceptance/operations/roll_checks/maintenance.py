@@ -4,10 +4,9 @@ The health findings that a maintenance repairs do not block `before`, and they m
 `after`.
 """
 
-from __future__ import annotations
-
+from collections.abc import Collection
 from dataclasses import replace
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
 from rke2_acceptance.cluster.queries.context import node_cause
 from rke2_acceptance.cluster.queries.findings import Finding, Hint, Urgency
@@ -19,14 +18,10 @@ from rke2_acceptance.common.findings.catalog.policy import Policy
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.operations.diagnosis.causes import list_blamed_nodes
 from rke2_acceptance.procedures.rolls.events import RollKind
-
-if TYPE_CHECKING:
-    from collections.abc import Collection
-
-    from rke2_acceptance.cluster.inventory.cluster import Cluster, Node
-    from rke2_acceptance.cluster.queries.requests import Request
-    from rke2_acceptance.operations.roll_checks.context import RollContext
-    from rke2_acceptance.procedures.rolls.state import Roll
+lazy from rke2_acceptance.cluster.inventory.cluster import Cluster, Node
+lazy from rke2_acceptance.cluster.queries.requests import Request
+lazy from rke2_acceptance.operations.roll_checks.context import RollContext
+lazy from rke2_acceptance.procedures.rolls.state import Roll
 
 SAVED_STATE: Final = "node_states"
 """The key of the facts that have the saved values of each node."""

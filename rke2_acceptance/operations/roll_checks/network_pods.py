@@ -1,19 +1,13 @@
 """Finds what a network test has left in the cluster. Its pods have no owner, and block a drain."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
+from collections.abc import Iterable
 
 from rke2_acceptance.cluster.queries.kube.namespaces import Namespaces
 from rke2_acceptance.cluster.queries.ownership import NETWORK_TEST_LABEL, is_network_test_namespace
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable
-
-    from rke2_acceptance.cluster.queries.findings import Findings
-    from rke2_acceptance.cluster.queries.kube.namespaces import Namespace
-    from rke2_acceptance.cluster.queries.query import Query
-    from rke2_acceptance.operations.roll_checks.context import RollContext
+lazy from rke2_acceptance.cluster.queries.findings import Findings
+lazy from rke2_acceptance.cluster.queries.kube.namespaces import Namespace
+lazy from rke2_acceptance.cluster.queries.query import Query
+lazy from rke2_acceptance.operations.roll_checks.context import RollContext
 
 
 def select_test_namespaces(namespaces: Iterable[Namespace]) -> list[Namespace]:

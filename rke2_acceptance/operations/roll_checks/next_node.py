@@ -1,9 +1,7 @@
 """Checks that the cluster can spare the next node: its control plane, volumes and nodes."""
 
-from __future__ import annotations
-
 from dataclasses import replace
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from rke2_acceptance.cluster.inventory.cluster import Role
 from rke2_acceptance.cluster.queries.findings import (
@@ -34,12 +32,10 @@ from rke2_acceptance.operations.roll_checks.waiting import (
 from rke2_acceptance.procedures.rolls.events import EventType, RollSetting
 from rke2_acceptance.procedures.rolls.rules import format_skip_option, list_nodes_in_transition
 from rke2_acceptance.procedures.rolls.state import NodeStatus
-
-if TYPE_CHECKING:
-    from rke2_acceptance.cluster.inventory.cluster import Node
-    from rke2_acceptance.cluster.queries.query import Query
-    from rke2_acceptance.components.nodes.readiness import Heartbeat
-    from rke2_acceptance.operations.roll_checks.context import RollCheck, RollContext
+lazy from rke2_acceptance.cluster.inventory.cluster import Node
+lazy from rke2_acceptance.cluster.queries.query import Query
+lazy from rke2_acceptance.components.nodes.readiness import Heartbeat
+lazy from rke2_acceptance.operations.roll_checks.context import RollCheck, RollContext
 
 VERSION_CHECKS: Final[tuple[RollCheck, ...]] = (
     versions.check_rke2_version,

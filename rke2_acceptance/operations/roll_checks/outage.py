@@ -1,9 +1,7 @@
 """Recognizes the repair of a node that has taken the Kubernetes API down with it."""
 
-from __future__ import annotations
-
 from contextlib import suppress
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.components.etcd.members import EtcdMetrics
@@ -12,9 +10,7 @@ from rke2_acceptance.components.nodes.identity import Identity
 from rke2_acceptance.operations.disruption.control_plane import explain_outage
 from rke2_acceptance.procedures.rolls.events import RollKind
 from rke2_acceptance.procedures.rolls.rules import list_nodes_in_transition
-
-if TYPE_CHECKING:
-    from rke2_acceptance.operations.roll_checks.context import RollContext
+lazy from rke2_acceptance.operations.roll_checks.context import RollContext
 
 GATES_WITHOUT_API: Final = frozenset({"next.outage", "next.node-state", "next.same-version"})
 """The gates of `next` that still run for such a repair."""

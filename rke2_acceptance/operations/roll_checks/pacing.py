@@ -1,11 +1,10 @@
 """The lock of a `watch` that paces system-upgrade-controller."""
 
-from __future__ import annotations
-
 import platform
+from collections.abc import Mapping
 from contextlib import suppress
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from rke2_acceptance.cluster.queries.findings import Finding, Fix
 from rke2_acceptance.common.findings.verdicts import CheckFailedError
@@ -13,11 +12,7 @@ from rke2_acceptance.common.messages.text import sanitize
 from rke2_acceptance.common.workstation.installation import COMMAND
 from rke2_acceptance.drills.locks import DrillRefusedError, describe_lock_owner
 from rke2_acceptance.records.applylog.liveness import may_run_be_alive
-
-if TYPE_CHECKING:
-    from collections.abc import Mapping
-
-    from rke2_acceptance.drills.locks import DrillLocks
+lazy from rke2_acceptance.drills.locks import DrillLocks
 
 
 def lock_for_roll(locks: DrillLocks, roll_id: str, log_folder: Path) -> str | None:

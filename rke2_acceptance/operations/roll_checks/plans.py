@@ -1,10 +1,9 @@
 """Checks of system-upgrade-controller's Plans, and of the label by which they select a node."""
 
-from __future__ import annotations
-
 import json
 import shlex
-from typing import TYPE_CHECKING, Final
+from collections.abc import Iterator
+from typing import Final
 from urllib.parse import quote
 
 from rke2_acceptance.cluster.queries.findings import (
@@ -24,12 +23,8 @@ from rke2_acceptance.common.messages.text import count_and_name, sanitize
 from rke2_acceptance.operations.roll_checks.baseline import format_taint
 from rke2_acceptance.procedures.rolls.events import RollKind
 from rke2_acceptance.procedures.rolls.state import RELEASE_LABEL
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
-
-    from rke2_acceptance.cluster.queries.kube.nodes import NodeList, RegisteredNode
-    from rke2_acceptance.operations.roll_checks.context import RollContext
+lazy from rke2_acceptance.cluster.queries.kube.nodes import NodeList, RegisteredNode
+lazy from rke2_acceptance.operations.roll_checks.context import RollContext
 
 _TRANSIENT_TAINT_PREFIX: Final = "node.kubernetes.io/"
 _RANCHER_PLANS: Final = ("cattle-system/rke2-master-plan", "cattle-system/rke2-worker-plan")

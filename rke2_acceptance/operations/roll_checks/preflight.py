@@ -1,9 +1,8 @@
 """Checks that the nodes can be changed: the suite's own access, room for images, and drains."""
 
-from __future__ import annotations
-
+from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from rke2_acceptance.cluster.queries.findings import Diagnose, Finding, Fix, combine_findings
 from rke2_acceptance.cluster.queries.host.files import is_file_missing
@@ -38,16 +37,12 @@ from rke2_acceptance.operations.roll_checks.plans import find_drained_nodes
 from rke2_acceptance.operations.roll_checks.workload_states import is_system_namespace
 from rke2_acceptance.procedures.rolls.events import RollKind
 from rke2_acceptance.procedures.rolls.state import NodeStatus
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator, Mapping, Sequence
-
-    from rke2_acceptance.cluster.inventory.cluster import Cluster
-    from rke2_acceptance.cluster.queries.findings import Findings
-    from rke2_acceptance.cluster.queries.kube.pod_model import PodObject
-    from rke2_acceptance.cluster.queries.kube.workloads import Budget
-    from rke2_acceptance.cluster.queries.query import Query
-    from rke2_acceptance.operations.roll_checks.context import RollContext
+lazy from rke2_acceptance.cluster.inventory.cluster import Cluster
+lazy from rke2_acceptance.cluster.queries.findings import Findings
+lazy from rke2_acceptance.cluster.queries.kube.pod_model import PodObject
+lazy from rke2_acceptance.cluster.queries.kube.workloads import Budget
+lazy from rke2_acceptance.cluster.queries.query import Query
+lazy from rke2_acceptance.operations.roll_checks.context import RollContext
 
 MACHINE_ID_FILE: Final = Path("/etc/machine-id")
 

@@ -1,9 +1,5 @@
 """Checks whether Rancher, and not the operator, performs the cluster's upgrades."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
-
 from rke2_acceptance.cluster.inventory.parts import Part
 from rke2_acceptance.cluster.queries.findings import Finding, Findings, Fix, Level
 from rke2_acceptance.cluster.queries.kube import objects
@@ -12,10 +8,8 @@ from rke2_acceptance.cluster.queries.kube.nodes import Nodes
 from rke2_acceptance.cluster.queries.kube.workloads import Deployment
 from rke2_acceptance.components.nodes.rancher import NAMESPACE, detect_rancher
 from rke2_acceptance.operations.roll_checks.plans import Plans
-
-if TYPE_CHECKING:
-    from rke2_acceptance.cluster.queries.query import Query
-    from rke2_acceptance.operations.roll_checks.context import RollContext
+lazy from rke2_acceptance.cluster.queries.query import Query
+lazy from rke2_acceptance.operations.roll_checks.context import RollContext
 
 
 def check_upgrade_ownership(roll: RollContext) -> Query[Findings]:

@@ -1,11 +1,10 @@
 """Checks that a node works again after its restart, and keeps working for the settling time."""
 
-from __future__ import annotations
-
 import re
+from collections.abc import Iterable
 from contextlib import suppress
 from functools import partial
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from rke2_acceptance.cluster.inventory.parts import Cni
 from rke2_acceptance.cluster.queries.finding_codes import FindingCode
@@ -49,12 +48,8 @@ from rke2_acceptance.operations.roll_checks.waiting import (
     wait_until,
     with_acceptances_of,
 )
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable
-
-    from rke2_acceptance.cluster.queries.kube.pods import Pod
-    from rke2_acceptance.operations.roll_checks.context import RollCheck, RollContext
+lazy from rke2_acceptance.cluster.queries.kube.pods import Pod
+lazy from rke2_acceptance.operations.roll_checks.context import RollCheck, RollContext
 
 
 def check_service(roll: RollContext) -> Query[Findings]:

@@ -1,8 +1,6 @@
 """Checks of a node's replacement: the old node is gone, and the new one joins this cluster."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
 from rke2_acceptance.cluster.inventory.cluster import Role
 from rke2_acceptance.cluster.inventory.parts import Part
@@ -34,11 +32,9 @@ from rke2_acceptance.operations.roll_checks.maintenance import (
     format_advice,
     get_saved,
 )
-
-if TYPE_CHECKING:
-    from rke2_acceptance.cluster.inventory.cluster import Node
-    from rke2_acceptance.cluster.queries.query import Query
-    from rke2_acceptance.operations.roll_checks.context import RollContext
+lazy from rke2_acceptance.cluster.inventory.cluster import Node
+lazy from rke2_acceptance.cluster.queries.query import Query
+lazy from rke2_acceptance.operations.roll_checks.context import RollContext
 
 _CHECK_OTHERS: Final = (
     "Keep this server's data until `rke2-acceptance health H10` finds the other servers healthy."

@@ -1,9 +1,6 @@
 """Checks that the snapshot which `before` has verified, and its copy, last as long as the roll."""
 
-from __future__ import annotations
-
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 from rke2_acceptance.cluster.queries.findings import Finding, Findings, Fix, Level
 from rke2_acceptance.cluster.queries.query import DryRunClient, or_unknown
@@ -18,11 +15,9 @@ from rke2_acceptance.operations.roll_checks.snapshots import (
     get_copy_location,
     read_local_file,
 )
-
-if TYPE_CHECKING:
-    from rke2_acceptance.cluster.queries.query import Query
-    from rke2_acceptance.components.etcd.snapshot_files import SnapshotFile
-    from rke2_acceptance.operations.roll_checks.context import RollContext
+lazy from rke2_acceptance.cluster.queries.query import Query
+lazy from rke2_acceptance.components.etcd.snapshot_files import SnapshotFile
+lazy from rke2_acceptance.operations.roll_checks.context import RollContext
 
 
 def check_snapshot_kept(roll: RollContext) -> Query[Findings]:

@@ -1,15 +1,9 @@
 """Says what the checks of a roll have read. No sentence states a conclusion."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
+from collections.abc import Mapping, Sequence
 
 from rke2_acceptance.common.messages.text import count_and_name, format_count
-
-if TYPE_CHECKING:
-    from collections.abc import Mapping, Sequence
-
-    from rke2_acceptance.cluster.queries.kube.nodes import RegisteredNode
+lazy from rke2_acceptance.cluster.queries.kube.nodes import RegisteredNode
 
 
 def describe_nodes(nodes: Sequence[RegisteredNode | None]) -> str:

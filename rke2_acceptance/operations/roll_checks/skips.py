@@ -7,11 +7,10 @@ skipped API server needs the target before any agent goes. In a key rotation its
 deleted, because every API server needs the new key.
 """
 
-from __future__ import annotations
-
 import shlex
+from collections.abc import Callable, Collection, Iterator, Mapping
 from dataclasses import replace
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from rke2_acceptance.cluster.queries.findings import Finding, Findings, Fix, Hint, PermanentFinding
 from rke2_acceptance.cluster.queries.kube.nodes import Nodes
@@ -26,14 +25,10 @@ from rke2_acceptance.procedures.rolls.events import RollKind
 from rke2_acceptance.procedures.rolls.rules import list_nodes_in_transition
 from rke2_acceptance.procedures.rolls.state import NodeStatus
 from rke2_acceptance.procedures.rolls.version import parse_kubernetes_version
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Collection, Iterator, Mapping
-
-    from rke2_acceptance.cluster.inventory.cluster import Cluster, Node
-    from rke2_acceptance.cluster.queries.query import Query
-    from rke2_acceptance.operations.roll_checks.context import RollContext
-    from rke2_acceptance.procedures.rolls.state import Roll
+lazy from rke2_acceptance.cluster.inventory.cluster import Cluster, Node
+lazy from rke2_acceptance.cluster.queries.query import Query
+lazy from rke2_acceptance.operations.roll_checks.context import RollContext
+lazy from rke2_acceptance.procedures.rolls.state import Roll
 
 SKIP_ACCEPTANCE: Final = "skip"
 """The name by which `--accept` allows skipping a node that has failed in this roll."""

@@ -1,16 +1,15 @@
 """Checks that a verified etcd snapshot and its off-node copy exist before and after a roll."""
 
-from __future__ import annotations
-
 import hashlib
 import os
 import re
 import shlex
 import time
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from datetime import UTC, datetime
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Final, NamedTuple
+from typing import Any, Final, NamedTuple
 
 from rke2_acceptance.cluster.queries.commands import RKE2
 from rke2_acceptance.cluster.queries.findings import Finding, Fix, combine_findings
@@ -41,16 +40,12 @@ from rke2_acceptance.procedures.rolls.events import EventType, RollKind
 from rke2_acceptance.procedures.rolls.state import NodeStatus
 from rke2_acceptance.records.applylog.canonical_json import format_timestamp
 from rke2_acceptance.records.applylog.legacy_text import parse_copy_location
-
-if TYPE_CHECKING:
-    from collections.abc import Mapping, Sequence
-
-    from rke2_acceptance.cluster.inventory.access import Login
-    from rke2_acceptance.cluster.inventory.cluster import Cluster, Node
-    from rke2_acceptance.cluster.queries.findings import Findings
-    from rke2_acceptance.cluster.queries.query import Query
-    from rke2_acceptance.operations.roll_checks.context import RollContext
-    from rke2_acceptance.procedures.rolls.state import Roll
+lazy from rke2_acceptance.cluster.inventory.access import Login
+lazy from rke2_acceptance.cluster.inventory.cluster import Cluster, Node
+lazy from rke2_acceptance.cluster.queries.findings import Findings
+lazy from rke2_acceptance.cluster.queries.query import Query
+lazy from rke2_acceptance.operations.roll_checks.context import RollContext
+lazy from rke2_acceptance.procedures.rolls.state import Roll
 
 WORKSTATION: Final = "the workstation"
 _DEFAULT_DIRECTORY: Final = "~/rke2-snapshots"

@@ -5,11 +5,10 @@ then fails, and the failure policy `reinstall` uninstalls the chart, which delet
 their objects.
 """
 
-from __future__ import annotations
-
 import json
+from collections.abc import Sequence
 from dataclasses import replace
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from rke2_acceptance.cluster.queries.findings import Finding, Findings, Fix, require_no_findings
 from rke2_acceptance.cluster.queries.kube.custom_resources import (
@@ -28,13 +27,9 @@ from rke2_acceptance.procedures.rolls.events import RollKind
 from rke2_acceptance.procedures.rolls.releases import load_releases
 from rke2_acceptance.procedures.rolls.state import NodeStatus
 from rke2_acceptance.records.applylog.health.results import WHOLE_CHECK
-
-if TYPE_CHECKING:
-    from collections.abc import Sequence
-
-    from rke2_acceptance.cluster.queries.query import Query
-    from rke2_acceptance.cluster.queries.requests import Result
-    from rke2_acceptance.operations.roll_checks.context import RollContext
+lazy from rke2_acceptance.cluster.queries.query import Query
+lazy from rke2_acceptance.cluster.queries.requests import Result
+lazy from rke2_acceptance.operations.roll_checks.context import RollContext
 
 _GATE: Final = "before.stored-versions"
 _GATE_HAS_RUN: Final = "stored_versions_checked"

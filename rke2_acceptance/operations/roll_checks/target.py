@@ -1,11 +1,10 @@
 """Checks that an upgrade's target can be reached, and that it removes no API that is in use."""
 
-from __future__ import annotations
-
 import re
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from rke2_acceptance.cluster.queries.findings import Diagnose, Finding, Fix, Level, combine_findings
 from rke2_acceptance.cluster.queries.host.clocks import build_clock_request, read_clock_skew
@@ -24,14 +23,10 @@ from rke2_acceptance.components.etcd.status import EtcdStatus
 from rke2_acceptance.components.nodes.api import build_local_readyz_command
 from rke2_acceptance.procedures.rolls.releases import EtcdUpgrade, EtcdVersion, load_releases
 from rke2_acceptance.procedures.rolls.version import Rke2Version
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator, Mapping, Sequence
-
-    from rke2_acceptance.cluster.inventory.cluster import Cluster, Node
-    from rke2_acceptance.cluster.queries.findings import Findings
-    from rke2_acceptance.cluster.queries.query import Query
-    from rke2_acceptance.operations.roll_checks.context import RollContext
+lazy from rke2_acceptance.cluster.inventory.cluster import Cluster, Node
+lazy from rke2_acceptance.cluster.queries.findings import Findings
+lazy from rke2_acceptance.cluster.queries.query import Query
+lazy from rke2_acceptance.operations.roll_checks.context import RollContext
 
 _MAX_LISTED_NODES: Final = 5
 _MAX_NAME_LENGTH: Final = 253

@@ -1,10 +1,9 @@
 """The Jobs that system-upgrade-controller runs for released nodes, and the check for leftovers."""
 
-from __future__ import annotations
-
+from collections.abc import Iterator
 from dataclasses import dataclass
 from functools import partial
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from rke2_acceptance.cluster.queries.findings import (
     Diagnose,
@@ -22,14 +21,10 @@ from rke2_acceptance.common.messages.text import count_and_name, sanitize
 from rke2_acceptance.operations.roll_checks.plans import Plans, format_word
 from rke2_acceptance.procedures.rolls.rules import list_nodes_in_transition
 from rke2_acceptance.procedures.rolls.state import RELEASE_LABEL
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
-
-    from rke2_acceptance.cluster.queries.kube.model import Object
-    from rke2_acceptance.cluster.queries.kube.nodes import RegisteredNode
-    from rke2_acceptance.operations.roll_checks.context import RollContext
-    from rke2_acceptance.operations.roll_checks.plans import Plan
+lazy from rke2_acceptance.cluster.queries.kube.model import Object
+lazy from rke2_acceptance.cluster.queries.kube.nodes import RegisteredNode
+lazy from rke2_acceptance.operations.roll_checks.context import RollContext
+lazy from rke2_acceptance.operations.roll_checks.plans import Plan
 
 NODE_LABEL: Final = "upgrade.cattle.io/node"
 PLAN_LABEL: Final = "upgrade.cattle.io/plan"

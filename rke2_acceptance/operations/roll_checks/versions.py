@@ -1,8 +1,7 @@
 """Checks that every layer of a node runs the target, from the binary to the static pods."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, Final
+from collections.abc import Sequence
+from typing import Final
 
 from rke2_acceptance.cluster.inventory.parts import Part
 from rke2_acceptance.cluster.queries.finding_codes import FindingCode
@@ -32,15 +31,11 @@ from rke2_acceptance.components.pods.system_components import format_pod_state
 from rke2_acceptance.components.restore_drill.verification import ContainerRuntime
 from rke2_acceptance.procedures.rolls.state import NodeStatus
 from rke2_acceptance.procedures.rolls.version import parse_kubernetes_version
-
-if TYPE_CHECKING:
-    from collections.abc import Sequence
-
-    from rke2_acceptance.cluster.inventory.cluster import Node
-    from rke2_acceptance.cluster.queries.kube.pods import Pod
-    from rke2_acceptance.components.nodes.installation import Manifest
-    from rke2_acceptance.components.restore_drill.verification import PodSandbox
-    from rke2_acceptance.operations.roll_checks.context import RollContext
+lazy from rke2_acceptance.cluster.inventory.cluster import Node
+lazy from rke2_acceptance.cluster.queries.kube.pods import Pod
+lazy from rke2_acceptance.components.nodes.installation import Manifest
+lazy from rke2_acceptance.components.restore_drill.verification import PodSandbox
+lazy from rke2_acceptance.operations.roll_checks.context import RollContext
 
 # RKE2 starts them in this order, so the first one that is behind explains the others.
 _STATIC_PODS: Final = (

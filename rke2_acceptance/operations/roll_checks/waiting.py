@@ -1,21 +1,15 @@
 """Combines checks so that only the first cause is reported, and waits for them to pass."""
 
-from __future__ import annotations
-
+from collections.abc import Iterable, Sequence
 from dataclasses import replace
-from typing import TYPE_CHECKING
 
 from rke2_acceptance.cluster.queries.findings import Findings, as_finding, require_no_findings
 from rke2_acceptance.cluster.queries.query import Query, or_unknown
 from rke2_acceptance.cluster.queries.results import Unknown, require_known
 from rke2_acceptance.common.findings.verdicts import CheckFailedError, InconclusiveError
 from rke2_acceptance.operations.roll_checks.etcd import check_quorum_not_lost
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable, Sequence
-
-    from rke2_acceptance.cluster.inventory.cluster import Node
-    from rke2_acceptance.operations.roll_checks.context import RollCheck, RollContext
+lazy from rke2_acceptance.cluster.inventory.cluster import Node
+lazy from rke2_acceptance.operations.roll_checks.context import RollCheck, RollContext
 
 
 def find_first_cause(roll: RollContext, checks: Sequence[RollCheck]) -> Query[Findings]:

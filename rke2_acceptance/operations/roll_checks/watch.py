@@ -1,13 +1,12 @@
 """What `watch` observes: which nodes have changed, and whether two servers are down at once."""
 
-from __future__ import annotations
-
 import threading
+from collections.abc import Container, Iterable, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from rke2_acceptance.cluster.queries.kube.nodes import Nodes
 from rke2_acceptance.cluster.queries.query import or_unknown, run_query
@@ -20,18 +19,14 @@ from rke2_acceptance.cluster.transport.errors import (
 from rke2_acceptance.operations.roll_checks.changes import check_node_changed
 from rke2_acceptance.procedures.rolls.events import EventType, RollEvent, RollKind, RollSetting
 from rke2_acceptance.procedures.rolls.state import NodeStatus
-
-if TYPE_CHECKING:
-    from collections.abc import Container, Iterable, Mapping, Sequence
-
-    from rke2_acceptance.cluster.inventory.cluster import Cluster, Node
-    from rke2_acceptance.cluster.queries.findings import Findings
-    from rke2_acceptance.cluster.queries.query import Query
-    from rke2_acceptance.cluster.queries.requests import Request, Result
-    from rke2_acceptance.cluster.transport.remote_client import RemoteClient
-    from rke2_acceptance.cluster.transport.ssh.bastion import BastionTransport
-    from rke2_acceptance.operations.roll_checks.context import RollContext
-    from rke2_acceptance.procedures.rolls.state import Roll
+lazy from rke2_acceptance.cluster.inventory.cluster import Cluster, Node
+lazy from rke2_acceptance.cluster.queries.findings import Findings
+lazy from rke2_acceptance.cluster.queries.query import Query
+lazy from rke2_acceptance.cluster.queries.requests import Request, Result
+lazy from rke2_acceptance.cluster.transport.remote_client import RemoteClient
+lazy from rke2_acceptance.cluster.transport.ssh.bastion import BastionTransport
+lazy from rke2_acceptance.operations.roll_checks.context import RollContext
+lazy from rke2_acceptance.procedures.rolls.state import Roll
 
 _AGENTS_PER_POLL: Final = 8
 """How many agents are asked in one poll during maintenance, which the API does not show."""

@@ -3,13 +3,12 @@
 Removing the label is not enough, because the controller keeps a Job whose pod has not started.
 """
 
-from __future__ import annotations
-
 import json
 import time
+from collections.abc import Callable, Collection
 from dataclasses import dataclass, field
 from datetime import UTC, datetime
-from typing import TYPE_CHECKING, Final
+from typing import Final
 from urllib.parse import quote
 
 from rke2_acceptance.cluster.queries.deadline import Deadline
@@ -24,15 +23,11 @@ from rke2_acceptance.common.messages.text import sanitize
 from rke2_acceptance.operations.roll_checks.plans import Plan, Plans
 from rke2_acceptance.operations.roll_checks.upgrade_jobs import UpgradeJobs
 from rke2_acceptance.procedures.rolls.state import RELEASE_LABEL
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Collection
-
-    from rke2_acceptance.cluster.inventory.cluster import Cluster
-    from rke2_acceptance.cluster.queries.kube.model import Object
-    from rke2_acceptance.cluster.queries.requests import Client
-    from rke2_acceptance.drills.plan import PlanningClient
-    from rke2_acceptance.operations.roll_checks.upgrade_jobs import ControllerState
+lazy from rke2_acceptance.cluster.inventory.cluster import Cluster
+lazy from rke2_acceptance.cluster.queries.kube.model import Object
+lazy from rke2_acceptance.cluster.queries.requests import Client
+lazy from rke2_acceptance.drills.plan import PlanningClient
+lazy from rke2_acceptance.operations.roll_checks.upgrade_jobs import ControllerState
 
 RESYNC_ANNOTATION: Final = "rke2-acceptance.cattle.io/resync"
 """Changing this annotation makes the controller look at a Plan again.

@@ -4,11 +4,10 @@
 their events, so that a workload which becomes available during the roll must stay available too.
 """
 
-from __future__ import annotations
-
 import hashlib
+from collections.abc import Container, Mapping
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
 import msgspec
 
@@ -22,13 +21,9 @@ from rke2_acceptance.cluster.queries.kube.workloads import (
 )
 from rke2_acceptance.common.messages.text import sanitize
 from rke2_acceptance.procedures.rolls.events import EventType
-
-if TYPE_CHECKING:
-    from collections.abc import Container, Mapping
-
-    from rke2_acceptance.cluster.queries.kube.pods import PodSummary
-    from rke2_acceptance.cluster.queries.query import Query
-    from rke2_acceptance.operations.roll_checks.context import RollContext
+lazy from rke2_acceptance.cluster.queries.kube.pods import PodSummary
+lazy from rke2_acceptance.cluster.queries.query import Query
+lazy from rke2_acceptance.operations.roll_checks.context import RollContext
 
 _SYSTEM_NAMESPACES: Final = frozenset(
     {"kube-system", "tigera-operator", "calico-system", "calico-apiserver"}

@@ -1,15 +1,11 @@
 """Reads from a test's syntax tree whether it judges anything, and which results it drops."""
 
-from __future__ import annotations
-
 import ast
 import re
-from typing import TYPE_CHECKING, Final
+from collections.abc import Collection, Iterable, Iterator
+from typing import Final
 
 from rke2_acceptance.procedures.gates.code import Function
-
-if TYPE_CHECKING:
-    from collections.abc import Collection, Iterable, Iterator
 
 _ASSERTING_FUNCTION: Final = re.compile(
     r"assert\w*|require(_\w+)?|wait_\w+|check_(output|call|returncode|softly)|raises"

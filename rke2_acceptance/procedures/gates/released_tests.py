@@ -9,22 +9,17 @@ pays only for one hash of the files. A phase that was deleted as a whole is refu
 selected.
 """
 
-from __future__ import annotations
-
 import ast
 import hashlib
 import json
+from collections.abc import Iterable, Mapping
 from pathlib import Path
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from rke2_acceptance.common.workstation.installation import SUITE_DIR
 from rke2_acceptance.procedures.gates import code
 from rke2_acceptance.procedures.model.run_kinds import ALL_RUN_KINDS
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable, Mapping
-
-    from rke2_acceptance.procedures.model.declarations import GateDeclaration
+lazy from rke2_acceptance.procedures.model.declarations import GateDeclaration
 
 DIGESTS_FILE: Final = Path(__file__).with_suffix(".json")
 _HELPERS: Final = tuple(

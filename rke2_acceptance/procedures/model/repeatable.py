@@ -1,22 +1,17 @@
 """A procedure that runs many times on one cluster, and whose steps may roll node by node."""
 
-from __future__ import annotations
-
 import inspect
+from collections.abc import Callable, Container, Iterable, Sequence
 from dataclasses import dataclass, field, replace
 from itertools import chain, groupby
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Protocol
+from typing import Any, Protocol
 
 from rke2_acceptance.cluster.inventory.parts import Part
 from rke2_acceptance.procedures.model.gate import Gate
 from rke2_acceptance.procedures.model.procedure import Task, explain_missing_parts
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Container, Iterable, Sequence
-
-    from rke2_acceptance.cluster.inventory.cluster import Cluster, Node
-    from rke2_acceptance.procedures.model.gate import Step
+lazy from rke2_acceptance.cluster.inventory.cluster import Cluster, Node
+lazy from rke2_acceptance.procedures.model.gate import Step
 
 type Condition = tuple[Callable[[Any, Cluster], bool], str]
 """Returns whether an instance on a cluster needs a gate, and the reason to give if it does not."""

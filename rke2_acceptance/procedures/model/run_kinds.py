@@ -4,18 +4,14 @@ The session and the reports know such a run only through its entry in `RUN_KINDS
 loads this module, so an entry names its functions as `module:function`, like an entry point.
 """
 
-from __future__ import annotations
-
 import re
+from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass
+from pathlib import Path
 from pkgutil import resolve_name
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
 from rke2_acceptance.common.workstation.installation import SUITE_DIR
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable, Mapping
-    from pathlib import Path
 
 RERUN_FACT: Final = "rerun_options"
 """The key in a check's `facts` with the options that it needs in order to run again."""

@@ -4,13 +4,12 @@ Each file has the time of its event by that host's clock. A reader converts it t
 no decision compares the clocks of two workstations.
 """
 
-from __future__ import annotations
-
 import json
 import re
+from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from rke2_acceptance.cluster.queries.host.clocks import CLOCK_COMMAND
 from rke2_acceptance.cluster.queries.results import (
@@ -21,11 +20,7 @@ from rke2_acceptance.cluster.queries.results import (
 )
 from rke2_acceptance.procedures.rolls.events import EventType, NewerRollError, RollEvent
 from rke2_acceptance.procedures.rolls.state import Roll, replay_events
-
-if TYPE_CHECKING:
-    from collections.abc import Mapping
-
-    from rke2_acceptance.cluster.queries.requests import Result
+lazy from rke2_acceptance.cluster.queries.requests import Result
 
 _LINE: Final = re.compile(r"(\d{8})\.json(?::(.*))?", re.ASCII | re.DOTALL)
 _MARKER: Final = re.compile(r"(?m)^(\d{8})\.stored$", re.ASCII)

@@ -1,7 +1,5 @@
 """What `releases.yaml` says about RKE2's releases, and the path from one release to another."""
 
-from __future__ import annotations
-
 import re
 from dataclasses import dataclass, replace
 from functools import cache

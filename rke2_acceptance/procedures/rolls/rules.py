@@ -3,23 +3,18 @@
 These rules need no measurement. The gates of `next` and `after` check the cluster itself.
 """
 
-from __future__ import annotations
-
 import shlex
-from typing import TYPE_CHECKING, Final
+from collections.abc import Callable, Iterable, Mapping
+from datetime import datetime
+from typing import Final
 
 from rke2_acceptance.cluster.queries.findings import Finding, Hint
 from rke2_acceptance.common.messages.text import format_first_names, sanitize
 from rke2_acceptance.procedures.rolls.events import EventType, RollKind, RollSetting
 from rke2_acceptance.procedures.rolls.state import STATUS_AFTER_EVENT, NodeStatus
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable, Mapping
-    from datetime import datetime
-
-    from rke2_acceptance.cluster.inventory.cluster import Cluster, Node
-    from rke2_acceptance.procedures.rolls.events import RollEvent
-    from rke2_acceptance.procedures.rolls.state import Roll
+lazy from rke2_acceptance.cluster.inventory.cluster import Cluster, Node
+lazy from rke2_acceptance.procedures.rolls.events import RollEvent
+lazy from rke2_acceptance.procedures.rolls.state import Roll
 
 type FormatCommand = Callable[[str], str]
 """Turns words such as `node NAME` into the whole command, with the options of this run."""

@@ -1,16 +1,12 @@
 """The state of a roll, derived from its events."""
 
-from __future__ import annotations
-
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
+from datetime import datetime
 from enum import StrEnum
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
 from rke2_acceptance.procedures.rolls.events import EventType, RollEvent, RollKind, RollSetting
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable, Mapping
-    from datetime import datetime
 
 RELEASE_LABEL: Final = "rke2-acceptance/upgrade"
 """The label by which Plans select the node that may go now. Its value is the id of the roll."""

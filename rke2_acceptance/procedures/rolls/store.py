@@ -5,15 +5,15 @@ number exists. So only one of two writers that read the same state succeeds, and
 leaves neither a lock nor a partial event behind.
 """
 
-from __future__ import annotations
-
 import hashlib
 import json
 import secrets
 import shlex
+from collections.abc import Collection, Mapping
 from contextlib import suppress
 from dataclasses import replace
-from typing import TYPE_CHECKING, Any, Final
+from datetime import datetime
+from typing import Any, Final
 
 from rke2_acceptance.cluster.queries.findings import (
     Finding,
@@ -48,16 +48,11 @@ from rke2_acceptance.procedures.rolls.rules import (
     format_skip_option,
     list_nodes_in_transition,
 )
-
-if TYPE_CHECKING:
-    from collections.abc import Collection, Mapping
-    from datetime import datetime
-
-    from rke2_acceptance.cluster.inventory.cluster import Cluster
-    from rke2_acceptance.cluster.queries.query import Query
-    from rke2_acceptance.cluster.queries.requests import Client, Result
-    from rke2_acceptance.procedures.rolls.rules import FormatCommand
-    from rke2_acceptance.procedures.rolls.state import Roll
+lazy from rke2_acceptance.cluster.inventory.cluster import Cluster
+lazy from rke2_acceptance.cluster.queries.query import Query
+lazy from rke2_acceptance.cluster.queries.requests import Client, Result
+lazy from rke2_acceptance.procedures.rolls.rules import FormatCommand
+lazy from rke2_acceptance.procedures.rolls.state import Roll
 
 _MAX_DETAIL_LENGTH: Final = 200
 _NO_BASELINE: Final = 66

@@ -1,7 +1,5 @@
 """RKE2 versions, which can be compared with each other."""
 
-from __future__ import annotations
-
 import re
 from dataclasses import dataclass
 from functools import total_ordering

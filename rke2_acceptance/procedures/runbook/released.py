@@ -4,17 +4,13 @@
 parsing them, even if one is broken, and a run of gates can tell what was edited.
 """
 
-from __future__ import annotations
-
 import json
+from collections.abc import Iterable
 from dataclasses import replace
 from pathlib import Path
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
-if TYPE_CHECKING:
-    from collections.abc import Iterable
-
-    from rke2_acceptance.procedures.model.gate import Gate
+lazy from rke2_acceptance.procedures.model.gate import Gate
 
 RUNBOOK_FILE: Final = Path(__file__).with_suffix(".json")
 

@@ -1,13 +1,13 @@
 """Stores evidence: the results of requests, redacted and limited in size, and a drill's samples."""
 
-from __future__ import annotations
-
 import hashlib
 import json
 import os
 import re
+from collections.abc import Sequence
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Any, Final
+from pathlib import Path
+from typing import Any, Final
 
 from rke2_acceptance.cluster.queries.requests import (
     KUBERNETES,
@@ -30,13 +30,8 @@ from rke2_acceptance.records.applylog.escaping import escape_invisible
 from rke2_acceptance.records.applylog.private_directory import PrivateDirectory, write_all
 from rke2_acceptance.records.applylog.redaction.redact import REDACTOR, TRUNCATION_MARGIN, Redactor
 from rke2_acceptance.records.applylog.redaction.rules import SECRET_KIND_LINE, get_secret_kind_line
-
-if TYPE_CHECKING:
-    from collections.abc import Sequence
-    from pathlib import Path
-
-    from rke2_acceptance.cluster.queries.requests import Request, Result
-    from rke2_acceptance.records.applylog.canonical_json import JSON
+lazy from rke2_acceptance.cluster.queries.requests import Request, Result
+lazy from rke2_acceptance.records.applylog.canonical_json import JSON
 
 GATE_LIMIT_FACTOR: Final = 4
 """All streams of one gate together may be this many times as large as a single stream."""

@@ -4,9 +4,8 @@ The log spells the findings of gates and of health differently, because stored l
 spellings.
 """
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, Any
+from collections.abc import Mapping
+from typing import Any
 
 from rke2_acceptance.cluster.queries.findings import (
     Finding,
@@ -16,11 +15,7 @@ from rke2_acceptance.records.applylog.escaping import escape_invisible, to_singl
 from rke2_acceptance.records.applylog.health.results import decode_finding
 from rke2_acceptance.records.applylog.legacy_text import get_finding_codes, list_finding_entries
 from rke2_acceptance.records.applylog.record import list_or_empty
-
-if TYPE_CHECKING:
-    from collections.abc import Mapping
-
-    from rke2_acceptance.records.applylog.record import GateRecord
+lazy from rke2_acceptance.records.applylog.record import GateRecord
 
 
 def get_record_findings(record: GateRecord) -> list[Finding]:

@@ -13,22 +13,17 @@ note makes its log the holder's too, or a copy without a withdrawal would count 
 drill never does, so that throwaway logs do not block each other.
 """
 
-from __future__ import annotations
-
 import re
-from typing import TYPE_CHECKING, Final, NamedTuple
+from collections.abc import Sequence
+from datetime import datetime
+from typing import Final, NamedTuple
 
 from rke2_acceptance.common.messages.text import sanitize
 from rke2_acceptance.records.applylog.canonical_json import format_timestamp
 from rke2_acceptance.records.applylog.escaping import to_single_line
 from rke2_acceptance.records.applylog.record import LineKind, LogHead
-
-if TYPE_CHECKING:
-    from collections.abc import Sequence
-    from datetime import datetime
-
-    from rke2_acceptance.records.applylog.record import LogLine
-    from rke2_acceptance.records.applylog.state.log_state import LogReader
+lazy from rke2_acceptance.records.applylog.record import LogLine
+lazy from rke2_acceptance.records.applylog.state.log_state import LogReader
 
 ADVICE_FIELD: Final = "get_log"
 """The field of a deviation that says how to get the holder's log."""

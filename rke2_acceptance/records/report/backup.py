@@ -1,19 +1,14 @@
 """Describes a verified snapshot for the console and the report."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, Final
+from datetime import datetime
+from typing import Final
 
 from rke2_acceptance.common.messages.text import format_age, format_count, format_first_names
 from rke2_acceptance.records.applylog.backup import get_snapshot_summary
 from rke2_acceptance.records.applylog.escaping import to_single_line
 from rke2_acceptance.records.applylog.health.results import get_findings
-
-if TYPE_CHECKING:
-    from datetime import datetime
-
-    from rke2_acceptance.records.applylog.backup import SnapshotSummary
-    from rke2_acceptance.records.applylog.record import GateRecord
+lazy from rke2_acceptance.records.applylog.backup import SnapshotSummary
+lazy from rke2_acceptance.records.applylog.record import GateRecord
 
 _MAX_NAMES: Final = 6
 _MAIN_RESOURCES: Final = ("namespaces", "deployments", "pods", "persistentvolumes", "secrets")

@@ -1,11 +1,10 @@
 """Builds one card for each cause of failure, worst first, for the console and the HTML pages."""
 
-from __future__ import annotations
-
+from collections.abc import Callable, Iterable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from enum import IntEnum, StrEnum
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from rke2_acceptance.cluster.queries.finding_codes import FindingCode
 from rke2_acceptance.cluster.queries.findings import get_hint_label
@@ -54,12 +53,8 @@ from rke2_acceptance.records.standing.commands import (
 from rke2_acceptance.records.standing.decision import compute_standing
 from rke2_acceptance.records.standing.remaining import find_waiting_phase
 from rke2_acceptance.records.standing.reruns import build_options_to_repeat
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable, Sequence
-
-    from rke2_acceptance.records.applylog.record import GateRecord
-    from rke2_acceptance.records.applylog.state.log_state import LogState
+lazy from rke2_acceptance.records.applylog.record import GateRecord
+lazy from rke2_acceptance.records.applylog.state.log_state import LogState
 
 FAILING_VERDICTS: Final = frozenset({Verdict.FAIL, Verdict.UNKNOWN})
 _MAX_STATE_LENGTH: Final = 90

@@ -1,24 +1,18 @@
 """Orders the cards of gates and of health checks by their evidence, and by what they start."""
 
-from __future__ import annotations
-
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from enum import Enum, IntEnum, auto
 from itertools import groupby
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from rke2_acceptance.cluster.queries.finding_codes import FindingCode
 from rke2_acceptance.common.findings.causes import Cause
 from rke2_acceptance.common.findings.repairs import RKE2_STARTS, Effect
 from rke2_acceptance.records.applylog.record import list_or_empty
 from rke2_acceptance.records.applylog.step_effects import EFFECTS
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
-
-    from rke2_acceptance.cluster.queries.findings import Finding
-    from rke2_acceptance.records.applylog.canonical_json import JSON
-    from rke2_acceptance.records.applylog.explanations import Explanation
-
+lazy from rke2_acceptance.cluster.queries.findings import Finding
+lazy from rke2_acceptance.records.applylog.canonical_json import JSON
+lazy from rke2_acceptance.records.applylog.explanations import Explanation
 
 # A missing CNI is not listed, because the errors of almost any pod can follow from it.
 _ABSENCE_CODES: Final = frozenset(

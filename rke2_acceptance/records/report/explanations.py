@@ -1,10 +1,9 @@
 """Puts the explanations of failed subjects on the cards of health checks, gates and rolls."""
 
-from __future__ import annotations
-
 import re
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from itertools import takewhile
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from msgspec.structs import replace
 
@@ -23,14 +22,10 @@ from rke2_acceptance.records.applylog.legacy_text import infer_health_code
 from rke2_acceptance.records.applylog.record import dict_or_empty, list_or_empty
 from rke2_acceptance.records.applylog.step_effects import EFFECTS
 from rke2_acceptance.records.report.findings import HINT_LABELS, unique_nonempty
-
-if TYPE_CHECKING:
-    from collections.abc import Collection, Iterable, Mapping, Sequence
-
-    from rke2_acceptance.cluster.queries.findings import Finding
-    from rke2_acceptance.records.applylog.canonical_json import JSON
-    from rke2_acceptance.records.applylog.explanations import Explanation
-    from rke2_acceptance.records.applylog.record import GateRecord
+lazy from rke2_acceptance.cluster.queries.findings import Finding
+lazy from rke2_acceptance.records.applylog.canonical_json import JSON
+lazy from rke2_acceptance.records.applylog.explanations import Explanation
+lazy from rke2_acceptance.records.applylog.record import GateRecord
 
 NO_SUSPECT: Final = "none was found; what follows may not show the cause"
 _MAX_QUOTES: Final = 3

@@ -1,9 +1,8 @@
 """Summarizes the findings of logged records for display, and merges those that many hosts share."""
 
-from __future__ import annotations
-
 import re
-from typing import TYPE_CHECKING, Any, Final, Self
+from collections.abc import Container, Iterable, Sequence
+from typing import Any, Final, Self
 
 from rke2_acceptance.cluster.queries.findings import (
     HINT_TYPES,
@@ -16,11 +15,7 @@ from rke2_acceptance.common.findings.verdicts import Verdict
 from rke2_acceptance.common.messages.text import join_abbreviated, split_names
 from rke2_acceptance.records.applylog.escaping import to_single_line
 from rke2_acceptance.records.applylog.findings import format_finding_headline, get_record_findings
-
-if TYPE_CHECKING:
-    from collections.abc import Container, Iterable, Sequence
-
-    from rke2_acceptance.records.applylog.record import GateRecord
+lazy from rke2_acceptance.records.applylog.record import GateRecord
 
 HINT_LABELS: Final = frozenset({*HINT_TYPES, "next"})
 """The labels under which a card shows hints."""

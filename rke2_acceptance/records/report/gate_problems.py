@@ -1,9 +1,8 @@
 """Groups the findings of the gates that have not passed by their cause, as health does."""
 
-from __future__ import annotations
-
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from rke2_acceptance.common.findings.causes import Cause
 from rke2_acceptance.common.findings.verdicts import Verdict
@@ -21,12 +20,8 @@ from rke2_acceptance.records.report.evidence_order import (
 )
 from rke2_acceptance.records.report.explanations import remove_source
 from rke2_acceptance.records.report.findings import as_list
-
-if TYPE_CHECKING:
-    from collections.abc import Mapping, Sequence
-
-    from rke2_acceptance.cluster.queries.findings import Finding
-    from rke2_acceptance.records.applylog.record import GateRecord
+lazy from rke2_acceptance.cluster.queries.findings import Finding
+lazy from rke2_acceptance.records.applylog.record import GateRecord
 
 
 @dataclass(slots=True)

@@ -1,15 +1,11 @@
 """Describes what a suggested command would disrupt, to warn the operator who runs it."""
 
-from __future__ import annotations
-
 import re
-from typing import TYPE_CHECKING, Final
+from collections.abc import Iterable, Iterator
+from typing import Final
 
 from rke2_acceptance.procedures import gates
 from rke2_acceptance.records.applylog.escaping import to_single_line
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator
 
 # The forms in which the suite prints a command that authorizes something.
 _AUTHORIZING_COMMAND: Final = re.compile(

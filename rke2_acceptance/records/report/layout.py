@@ -1,10 +1,9 @@
 """Lays out cards for a terminal, in at most 100 columns and without breaking a command."""
 
-from __future__ import annotations
-
 import re
+from collections.abc import Iterator, Sequence
 from dataclasses import replace
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from rke2_acceptance.common.messages.text import get_terminal_width, shorten
 from rke2_acceptance.common.workstation.installation import COMMAND
@@ -14,11 +13,7 @@ from rke2_acceptance.records.report.cards import CardStatus
 from rke2_acceptance.records.report.explanations import NO_SUSPECT
 from rke2_acceptance.records.report.findings import HINT_LABELS, OmittedRow, label_steps
 from rke2_acceptance.records.standing.commands import is_suite_command
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator, Sequence
-
-    from rke2_acceptance.records.report.cards import Card
+lazy from rke2_acceptance.records.report.cards import Card
 
 HANGING_INDENT: Final = " " * 12
 _MAX_ROWS: Final = 8

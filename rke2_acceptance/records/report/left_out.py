@@ -1,8 +1,6 @@
 """Says which gates and health checks do not apply to a cluster, and why."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
+from collections.abc import Container, Iterable, Iterator, Mapping, Sequence
 
 import msgspec
 
@@ -21,13 +19,9 @@ from rke2_acceptance.records.applylog.health.results import (
 )
 from rke2_acceptance.records.applylog.state.gate_status import StatusEvaluator
 from rke2_acceptance.records.report import layout
-
-if TYPE_CHECKING:
-    from collections.abc import Container, Iterable, Iterator, Mapping, Sequence
-
-    from rke2_acceptance.procedures.model.procedure import TaskGraph
-    from rke2_acceptance.records.applylog.record import GateRecord
-    from rke2_acceptance.records.applylog.state.log_state import LogState
+lazy from rke2_acceptance.procedures.model.procedure import TaskGraph
+lazy from rke2_acceptance.records.applylog.record import GateRecord
+lazy from rke2_acceptance.records.applylog.state.log_state import LogState
 
 _CORRECT_INVENTORY = "correct the inventory"
 

@@ -1,19 +1,15 @@
 """Presents the network test: the summary of a run that passed, and the matrix for the report."""
 
-from __future__ import annotations
-
 from collections import Counter
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from rke2_acceptance.common.messages.text import format_count, format_first_names
 from rke2_acceptance.records.applylog.escaping import to_single_line
 from rke2_acceptance.records.applylog.health.results import get_findings
 from rke2_acceptance.records.applylog.network import Cell, Matrix, get_matrix
 from rke2_acceptance.records.report.findings import as_list
-
-if TYPE_CHECKING:
-    from rke2_acceptance.records.applylog.record import GateRecord
+lazy from rke2_acceptance.records.applylog.record import GateRecord
 
 SERVICE_COLUMNS: Final = {"services": "Service", "api": "API", "dns": "DNS"}
 SYMBOLS: Final = {"passed": "✓", "failed": "✕", "lossy": "~", "unknown": "?"}

@@ -1,8 +1,6 @@
 """Builds the cards of what is open, for `status`, its overview and the page of the log."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
+from collections.abc import Sequence
 
 from rke2_acceptance.common.messages.times import format_minute
 from rke2_acceptance.records.report.cards import Card, CardStatus, build_problem_cards
@@ -10,13 +8,9 @@ from rke2_acceptance.records.report.health.cards import build_health_cards, has_
 from rke2_acceptance.records.report.rolls import build_roll_status_cards
 from rke2_acceptance.records.report.stored_repairs import finish_stored_cards, hide_stored_steps
 from rke2_acceptance.records.standing.advice import list_open_problems
-
-if TYPE_CHECKING:
-    from collections.abc import Sequence
-
-    from rke2_acceptance.records.applylog.record import GateRecord
-    from rke2_acceptance.records.applylog.state.log_state import LogState
-    from rke2_acceptance.records.standing.decision import Standing
+lazy from rke2_acceptance.records.applylog.record import GateRecord
+lazy from rke2_acceptance.records.applylog.state.log_state import LogState
+lazy from rke2_acceptance.records.standing.decision import Standing
 
 
 def build_open_cards(standing: Standing, log: LogState) -> list[Card]:

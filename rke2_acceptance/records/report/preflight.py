@@ -1,10 +1,9 @@
 """Describes a preflight that found no obstacle, and the hosts and paths of any preflight."""
 
-from __future__ import annotations
-
 import re
+from collections.abc import Mapping
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
 from rke2_acceptance.cluster.inventory.access import ReasonCode
 from rke2_acceptance.cluster.queries.findings import Level
@@ -12,11 +11,7 @@ from rke2_acceptance.common.messages.text import format_count, format_first_name
 from rke2_acceptance.records.applylog.escaping import to_single_line
 from rke2_acceptance.records.applylog.health.results import get_findings, get_left_out
 from rke2_acceptance.records.applylog.record import dict_or_empty, list_or_empty
-
-if TYPE_CHECKING:
-    from collections.abc import Mapping
-
-    from rke2_acceptance.records.applylog.record import GateRecord
+lazy from rke2_acceptance.records.applylog.record import GateRecord
 
 _HOST_NAME: Final = re.compile(r"[\w-]+(?:\.[\w-]+)*")
 _STATUSES: Final = ("FAIL", "UNKNOWN", "WARN", "none", "PASS")

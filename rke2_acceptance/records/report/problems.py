@@ -4,14 +4,13 @@ This happens after the run, because checks do not see each other's results. A fa
 merged into a warning.
 """
 
-from __future__ import annotations
-
 import re
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import partial
 from itertools import dropwhile
 from operator import is_not
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from rke2_acceptance.cluster.queries.context import node_cause
 from rke2_acceptance.cluster.queries.finding_catalog import list_shown_repair_steps
@@ -27,11 +26,7 @@ from rke2_acceptance.records.report.evidence_order import (
     put_prerequisites_first,
 )
 from rke2_acceptance.records.report.explanations import link_to_causes
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable, Mapping, Sequence
-
-    from rke2_acceptance.records.applylog.explanations import Explanation
+lazy from rke2_acceptance.records.applylog.explanations import Explanation
 
 _CLUSTER_WIDE_PLACES: Final = frozenset({"cluster", "etcd", "VIP"})
 _API_OUTAGE_CODES: Final = frozenset({"H24.vip", "H35.vip", "H35.down"})

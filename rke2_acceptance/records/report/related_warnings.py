@@ -1,8 +1,6 @@
 """Selects the warnings of a run that concern the nodes of a card."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
+from collections.abc import Iterable, Sequence
 
 from rke2_acceptance.cluster.queries.context import WARNINGS
 from rke2_acceptance.cluster.queries.findings import Finding, Level
@@ -12,11 +10,7 @@ from rke2_acceptance.records.applylog.explanations import get_explanations
 from rke2_acceptance.records.applylog.findings import get_record_findings
 from rke2_acceptance.records.applylog.health.results import get_findings
 from rke2_acceptance.records.report.findings import as_list, unique_nonempty
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable, Sequence
-
-    from rke2_acceptance.records.applylog.record import GateRecord
+lazy from rke2_acceptance.records.applylog.record import GateRecord
 
 
 def format_warnings_about(subjects: set[str], warnings: Iterable[Finding]) -> list[str]:

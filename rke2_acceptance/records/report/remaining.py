@@ -1,8 +1,6 @@
 """Formats what is done and what remains for `status`, from the Definition of Done's own state."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
+from collections.abc import Iterable, Iterator, Sequence
 
 from rke2_acceptance.common.findings.verdicts import Verdict
 from rke2_acceptance.common.messages.text import format_first_names
@@ -10,14 +8,10 @@ from rke2_acceptance.records.applylog.escaping import to_single_line
 from rke2_acceptance.records.report import layout
 from rke2_acceptance.records.report.impact import describe_impact
 from rke2_acceptance.records.standing.remaining import list_remaining_steps, order_open_phases
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator, Sequence
-
-    from rke2_acceptance.procedures.model.gate import Step
-    from rke2_acceptance.records.applylog.state.gate_status import GateStatus
-    from rke2_acceptance.records.applylog.state.log_state import LogState
-    from rke2_acceptance.records.standing.decision import Standing
+lazy from rke2_acceptance.procedures.model.gate import Step
+lazy from rke2_acceptance.records.applylog.state.gate_status import GateStatus
+lazy from rke2_acceptance.records.applylog.state.log_state import LogState
+lazy from rke2_acceptance.records.standing.decision import Standing
 
 
 def format_phase_progress(log: LogState, standing: Standing) -> Iterator[str]:

@@ -1,8 +1,7 @@
 """Builds the result of a step of a restore from the records of its gates."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, Final
+from collections.abc import Iterable, Iterator, Sequence
+from typing import Final
 
 from rke2_acceptance.common.findings.verdicts import Verdict
 from rke2_acceptance.records.applylog.escaping import escape_invisible_and_newlines, to_single_line
@@ -11,12 +10,8 @@ from rke2_acceptance.records.report.cards import FAILING_VERDICTS, Card, CardSta
 from rke2_acceptance.records.report.findings import HINT_LABELS, as_list, summarize_findings
 from rke2_acceptance.records.standing.commands import add_target_options, get_restore_options
 from rke2_acceptance.records.standing.open_items import OpenItem
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator, Sequence
-
-    from rke2_acceptance.records.applylog.record import GateRecord
-    from rke2_acceptance.records.applylog.state.log_state import LogState
+lazy from rke2_acceptance.records.applylog.record import GateRecord
+lazy from rke2_acceptance.records.applylog.state.log_state import LogState
 
 # A failure of these gates is no STOP, because the restored cluster is running.
 _MILD_FAILURES: Final = {

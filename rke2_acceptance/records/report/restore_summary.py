@@ -1,19 +1,14 @@
 """Describes a whole restore: its result, its downtime and its timeline."""
 
-from __future__ import annotations
-
 import math
 import re
-from typing import TYPE_CHECKING, Final
+from datetime import datetime
+from typing import Final
 
 from rke2_acceptance.common.messages.text import format_duration
 from rke2_acceptance.records.applylog.describe import format_utc
 from rke2_acceptance.records.report.roll_timeline import Lane, TimeAxis
-
-if TYPE_CHECKING:
-    from datetime import datetime
-
-    from rke2_acceptance.records.applylog.state.restores import LoggedRestore, NodeProgress
+lazy from rke2_acceptance.records.applylog.state.restores import LoggedRestore, NodeProgress
 
 CHECKS_REPORT: Final = "restore-checks.html"
 """The report of the latest step that belongs to no restore, such as a `before` that failed."""

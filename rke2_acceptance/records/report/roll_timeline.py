@@ -1,12 +1,11 @@
 """Lays out the timeline of a roll for its report."""
 
-from __future__ import annotations
-
 from bisect import bisect_right
+from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
-from datetime import timedelta
+from datetime import datetime, timedelta
 from itertools import accumulate, pairwise
-from typing import TYPE_CHECKING, Final, NamedTuple
+from typing import Final, NamedTuple
 
 from rke2_acceptance.common.messages.text import (
     format_duration,
@@ -17,14 +16,9 @@ from rke2_acceptance.records.applylog.describe import format_value
 from rke2_acceptance.records.applylog.record import dict_or_empty
 from rke2_acceptance.records.applylog.state.rolls import CONNECTIONS
 from rke2_acceptance.records.report.rolls import get_event_facts
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable, Sequence
-    from datetime import datetime
-
-    from rke2_acceptance.procedures.rolls.events import RollEvent
-    from rke2_acceptance.procedures.rolls.state import Roll
-    from rke2_acceptance.records.applylog.state.rolls import ApiPeriod, LoggedRoll
+lazy from rke2_acceptance.procedures.rolls.events import RollEvent
+lazy from rke2_acceptance.procedures.rolls.state import Roll
+lazy from rke2_acceptance.records.applylog.state.rolls import ApiPeriod, LoggedRoll
 
 _MIN_PAUSE: Final = timedelta(minutes=45)
 """This is longer than one node may take by default."""

@@ -1,11 +1,11 @@
 """Describes a roll: its status, and the cards that end its runs."""
 
-from __future__ import annotations
-
 import json
 import shlex
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
-from typing import TYPE_CHECKING, Any, Final
+from datetime import datetime
+from typing import Any, Final
 
 from rke2_acceptance.cluster.queries.finding_codes import FindingCode
 from rke2_acceptance.common.findings.verdicts import Verdict
@@ -40,16 +40,11 @@ from rke2_acceptance.records.standing.commands import (
 from rke2_acceptance.records.standing.decision import compute_standing
 from rke2_acceptance.records.standing.open_items import OpenItem
 from rke2_acceptance.records.standing.rolls import describe_roll, format_progress, format_roll_title
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator, Mapping, Sequence
-    from datetime import datetime
-
-    from rke2_acceptance.procedures.rolls.events import RollEvent
-    from rke2_acceptance.procedures.rolls.state import Roll
-    from rke2_acceptance.records.applylog.record import GateRecord
-    from rke2_acceptance.records.applylog.state.log_state import LogState
-    from rke2_acceptance.records.applylog.state.rolls import NodeChange, RollRun
+lazy from rke2_acceptance.procedures.rolls.events import RollEvent
+lazy from rke2_acceptance.procedures.rolls.state import Roll
+lazy from rke2_acceptance.records.applylog.record import GateRecord
+lazy from rke2_acceptance.records.applylog.state.log_state import LogState
+lazy from rke2_acceptance.records.applylog.state.rolls import NodeChange, RollRun
 
 _MAX_NAMES: Final = 8
 _BACK_ON_OLD_VERSIONS: Final = (

@@ -1,9 +1,9 @@
 """Summarizes a run: a card for each problem, or one that says it passed."""
 
-from __future__ import annotations
-
 from collections import Counter
-from typing import TYPE_CHECKING, Any, Final
+from collections.abc import Collection, Iterable, Mapping, Sequence
+from datetime import datetime
+from typing import Any, Final
 
 from rke2_acceptance.cluster.inventory.access import API_ONLY, Access
 from rke2_acceptance.cluster.inventory.health_checks import CHECKS, find_check
@@ -38,16 +38,11 @@ from rke2_acceptance.records.standing.commands import (
 )
 from rke2_acceptance.records.standing.decision import compute_standing
 from rke2_acceptance.records.standing.remaining import find_waiting_phase
-
-if TYPE_CHECKING:
-    from collections.abc import Collection, Iterable, Mapping, Sequence
-    from datetime import datetime
-
-    from rke2_acceptance.procedures.model.gate import Step
-    from rke2_acceptance.procedures.model.procedure import TaskGraph
-    from rke2_acceptance.records.applylog.record import GateRecord
-    from rke2_acceptance.records.applylog.state.gate_status import GateStatus
-    from rke2_acceptance.records.applylog.state.log_state import LogState
+lazy from rke2_acceptance.procedures.model.gate import Step
+lazy from rke2_acceptance.procedures.model.procedure import TaskGraph
+lazy from rke2_acceptance.records.applylog.record import GateRecord
+lazy from rke2_acceptance.records.applylog.state.gate_status import GateStatus
+lazy from rke2_acceptance.records.applylog.state.log_state import LogState
 
 VERDICT_ORDER: Final = tuple(
     map(

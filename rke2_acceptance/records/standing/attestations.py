@@ -1,23 +1,14 @@
 """Decides whether a gate lacks an attestation, and what that has to state."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
+from collections.abc import Iterable
 
 from rke2_acceptance.cluster.queries.finding_codes import FindingCode
 from rke2_acceptance.common.findings.verdicts import Verdict
-from rke2_acceptance.records.applylog.findings import get_record_findings
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable
-
-    from rke2_acceptance.records.applylog.record import (
-        GateRecord,
-    )
-    from rke2_acceptance.records.applylog.state.log_state import LogState
-
 from rke2_acceptance.procedures.gates import find_gate
+from rke2_acceptance.records.applylog.findings import get_record_findings
 from rke2_acceptance.records.applylog.state.attestation_requests import list_requests
+lazy from rke2_acceptance.records.applylog.record import GateRecord
+lazy from rke2_acceptance.records.applylog.state.log_state import LogState
 
 
 def needs_attestation(record: GateRecord) -> bool:

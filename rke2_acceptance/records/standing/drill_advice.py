@@ -1,8 +1,7 @@
 """Advice while a drill is running, and after one was killed or could not be undone."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, Final
+from collections.abc import Callable, Iterable
+from typing import Final
 
 from rke2_acceptance.cluster.queries.milestones import LOCKING, PREPARATIONS
 from rke2_acceptance.common.findings.verdicts import Verdict
@@ -11,15 +10,11 @@ from rke2_acceptance.records.applylog.state.drills import SENDING, UNDO_SUFFIX, 
 from rke2_acceptance.records.applylog.state.ended_freeze import has_freeze_ended
 from rke2_acceptance.records.applylog.state.refusals import list_clearing_gates
 from rke2_acceptance.records.applylog.state.valid_records import was_measured
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable
-
-    from rke2_acceptance.procedures.model.gate import Gate
-    from rke2_acceptance.procedures.model.procedure import TaskGraph
-    from rke2_acceptance.records.applylog.record import GateRecord
-    from rke2_acceptance.records.applylog.state.gate_status import GateStatus
-    from rke2_acceptance.records.applylog.state.log_state import LogState
+lazy from rke2_acceptance.procedures.model.gate import Gate
+lazy from rke2_acceptance.procedures.model.procedure import TaskGraph
+lazy from rke2_acceptance.records.applylog.record import GateRecord
+lazy from rke2_acceptance.records.applylog.state.gate_status import GateStatus
+lazy from rke2_acceptance.records.applylog.state.log_state import LogState
 
 _CLEAR_LATCH_OPTION: Final = "--clear-latch=NAME: what was repaired"
 

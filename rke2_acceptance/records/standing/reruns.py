@@ -1,8 +1,6 @@
 """Chooses which of the failing gates to run again first."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
+from collections.abc import Iterable, Iterator, Sequence
 
 from rke2_acceptance.procedures import gates
 from rke2_acceptance.records.applylog.findings import get_record_findings
@@ -16,15 +14,11 @@ from rke2_acceptance.records.standing.drill_advice import (
     needs_escalation,
     needs_repeat,
 )
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator, Sequence
-
-    from rke2_acceptance.procedures.model.gate import Gate
-    from rke2_acceptance.procedures.model.procedure import TaskGraph
-    from rke2_acceptance.records.applylog.record import GateRecord
-    from rke2_acceptance.records.applylog.state.gate_status import GateStatus
-    from rke2_acceptance.records.applylog.state.log_state import LogState
+lazy from rke2_acceptance.procedures.model.gate import Gate
+lazy from rke2_acceptance.procedures.model.procedure import TaskGraph
+lazy from rke2_acceptance.records.applylog.record import GateRecord
+lazy from rke2_acceptance.records.applylog.state.gate_status import GateStatus
+lazy from rke2_acceptance.records.applylog.state.log_state import LogState
 
 
 def build_options_to_repeat(

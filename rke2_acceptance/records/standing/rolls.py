@@ -1,8 +1,6 @@
 """Says in a few words what a roll is, and how far it has come."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from rke2_acceptance.common.messages.text import (
     format_count,
@@ -11,9 +9,7 @@ from rke2_acceptance.common.messages.text import (
 from rke2_acceptance.procedures.rolls.events import RollKind
 from rke2_acceptance.procedures.rolls.state import NodeStatus
 from rke2_acceptance.records.applylog.escaping import to_single_line
-
-if TYPE_CHECKING:
-    from rke2_acceptance.procedures.rolls.state import Roll
+lazy from rke2_acceptance.procedures.rolls.state import Roll
 
 _MAX_NAMES: Final = 8
 

@@ -1,18 +1,15 @@
 """Parses the values of `--accept` that name a gate of a roll, in a roll or in a run of drills."""
 
-from __future__ import annotations
-
 import re
-from typing import TYPE_CHECKING, Final
+from collections.abc import Callable, Iterable
+from typing import Final
 
 import pytest
 
 from rke2_acceptance.procedures.model.run_kinds import list_shared_options
 from rke2_acceptance.session.arguments.parsing import clean_option_text, parse_masked_text
 from rke2_acceptance.session.rolls.options import parse_marker
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable
+lazy from rke2_acceptance.operations.disruption.policy import ACCEPTABLE
 
 # An object's name may contain a colon, so a colon that is followed by a space is preferred.
 _ACCEPTANCE: Final = re.compile(r"([^\s:=]+) ?(?:= ?(\S+?(?= ?: )|[^\s:]+))? ?: ?(.+)")
@@ -63,7 +60,6 @@ def read_drill_acceptances(config: pytest.Config) -> dict[str, str]:
 def _require_acceptable_in_drill(name: str) -> None:
     """Raise `UsageError` unless a drill can accept the obstacle with this id."""
     # This module is imported by every pytest run, and most of them accept nothing.
-    from rke2_acceptance.operations.disruption.policy import ACCEPTABLE
 
     if name not in ACCEPTABLE:
         raise pytest.UsageError(

@@ -1,12 +1,11 @@
 """Parses `--adopt` and the file that `--adopt-details` names."""
 
-from __future__ import annotations
-
 import re
+from collections.abc import Sequence
 from dataclasses import dataclass
 from datetime import UTC, datetime
 from pathlib import Path
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 import pytest
 
@@ -21,12 +20,8 @@ from rke2_acceptance.session.arguments.parsing import (
 )
 from rke2_acceptance.session.arguments.statements import mask_statement
 from rke2_acceptance.session.order.attesting import create_statement
-
-if TYPE_CHECKING:
-    from collections.abc import Sequence
-
-    from rke2_acceptance.common.findings.attestations import Attestation
-    from rke2_acceptance.procedures.model.gate import Step
+lazy from rke2_acceptance.common.findings.attestations import Attestation
+lazy from rke2_acceptance.procedures.model.gate import Step
 
 NOT_DONE: Final = "not done"
 _PLACEHOLDERS: Final = ("name", "reason", "where", "where it is written down")

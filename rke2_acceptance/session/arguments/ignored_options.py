@@ -4,20 +4,16 @@ A default from `addopts` or the environment is meant only for the runs that take
 health and of rolls are refused where they are read.
 """
 
-from __future__ import annotations
+from collections.abc import Iterable, Iterator
+from typing import Final
 
-from typing import TYPE_CHECKING, Final
+lazy import pytest
 
 from rke2_acceptance.procedures.model.run_kinds import RUN_KINDS, list_selected_kinds
 from rke2_acceptance.session.arguments import invocation
 from rke2_acceptance.session.arguments.options import HEALTH_OPTIONS, add_prefixes
 from rke2_acceptance.session.arguments.parsing import format_option_name
 from rke2_acceptance.session.restore.options import RESTORE_OPTIONS
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator
-
-    import pytest
 
 _COMMANDS_BY_OPTION: Final = dict.fromkeys(RESTORE_OPTIONS, ("restore",)) | {
     "--server": ("restore", "preflight"),

@@ -1,7 +1,5 @@
 """Determines whether a run targets a cluster, and with which inventory. It reads no file."""
 
-from __future__ import annotations
-
 import os
 import shlex
 from pathlib import Path

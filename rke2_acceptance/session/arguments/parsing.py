@@ -1,18 +1,17 @@
 """Parses the free text in options. Ambiguous input is rejected with exit status 4."""
 
-from __future__ import annotations
-
+import argparse
 import re
-from typing import TYPE_CHECKING, Final
+from collections.abc import Container
+from typing import Final
 
 import pytest
 
 from rke2_acceptance.common.messages.text import find_similar
 from rke2_acceptance.procedures.gates import list_gates
-
-if TYPE_CHECKING:
-    import argparse
-    from collections.abc import Container
+lazy from rke2_acceptance.records.applylog.escaping import escape_invisible, to_single_line
+lazy from rke2_acceptance.records.applylog.redaction.redact import redact
+lazy from rke2_acceptance.session.arguments.statements import mask_statement
 
 MAX_TEXT_LENGTH: Final = 1_000
 """The limit in characters. An attestation should refer to a document, not repeat it."""
@@ -30,9 +29,6 @@ def clean_option_text(value: str, option_name: str) -> str:
 
     The error message shows rejected text only in redacted and escaped form.
     """
-    from rke2_acceptance.records.applylog.escaping import escape_invisible, to_single_line
-    from rke2_acceptance.records.applylog.redaction.redact import redact
-
     text = " ".join(value.split())
     prefix = f'{option_name}: "{to_single_line(redact(text))[:80]}"'
     if any("\udc80" <= character <= "\udcff" for character in text):
@@ -66,8 +62,6 @@ def parse_required_text(value: str, option_name: str) -> str:
 
 def parse_masked_text(value: str, option_name: str) -> str:
     """Return a required text masked like a note, because the log keeps a reason for ever too."""
-    from rke2_acceptance.session.arguments.statements import mask_statement
-
     return mask_statement(parse_required_text(value, option_name))
 
 

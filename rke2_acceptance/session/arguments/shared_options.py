@@ -3,21 +3,17 @@
 PYTEST_DONT_REWRITE: the command imports this module before pytest starts.
 """
 
-from __future__ import annotations
-
 import argparse
+from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager
 from contextvars import ContextVar
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from rke2_acceptance.session.arguments.options import (
     KUBECONFIG_OPTIONS,
     PREFIXED_OPTIONS,
     add_prefixes,
 )
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable, Iterator
 
 _SUBCOMMAND_OPTIONS: Final[ContextVar[frozenset[str]]] = ContextVar(
     "subcommand_options", default=frozenset()

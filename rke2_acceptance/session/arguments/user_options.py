@@ -7,8 +7,6 @@ whether the user gets an option is decided later, by what pytest has really regi
 PYTEST_DONT_REWRITE: the command imports this module before pytest starts.
 """
 
-from __future__ import annotations
-
 import os
 from contextlib import suppress
 from itertools import pairwise

@@ -1,10 +1,9 @@
 """Measures the obstacles to a command of a plain drill, and refuses the command or warns."""
 
-from __future__ import annotations
-
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from itertools import chain
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from rke2_acceptance.cluster.queries.findings import Finding, Level, format_findings, get_level
 from rke2_acceptance.components.vip.keepalived import Keepalived
@@ -15,13 +14,9 @@ from rke2_acceptance.drills.safety import list_disruption_kinds
 from rke2_acceptance.operations.disruption.assessment import Assessment, assess
 from rke2_acceptance.operations.disruption.model import Disruption, Question
 from rke2_acceptance.operations.disruption.policy import POLICIES, Caller
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
-
-    from rke2_acceptance.cluster.inventory.cluster import Cluster, Node
-    from rke2_acceptance.cluster.queries.findings import Findings
-    from rke2_acceptance.cluster.transport.remote_client import RemoteClient
+lazy from rke2_acceptance.cluster.inventory.cluster import Cluster, Node
+lazy from rke2_acceptance.cluster.queries.findings import Findings
+lazy from rke2_acceptance.cluster.transport.remote_client import RemoteClient
 
 _ACTIONS: Final = {
     DisruptionKind.DRAIN: "drains",

@@ -1,15 +1,10 @@
 """Refuses a plain drill's stop that costs etcd's quorum only because a member was already down."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
+from collections.abc import Mapping
 
 from rke2_acceptance.cluster.queries.findings import Finding, Fix
 from rke2_acceptance.components.etcd.majority import count_quorum
 from rke2_acceptance.drills.locks import DrillRefusedError
-
-if TYPE_CHECKING:
-    from collections.abc import Mapping
 
 
 def require_quorum_survives(

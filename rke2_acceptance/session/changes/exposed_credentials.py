@@ -4,24 +4,19 @@ A CLEANUP STOP is recorded immediately, because a killed run would otherwise los
 gets it too, for operators with another log.
 """
 
-from __future__ import annotations
-
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import contextmanager
 from functools import partial
-from typing import TYPE_CHECKING, Any, NoReturn
+from typing import Any, NoReturn
 
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.components.secrets.cleanup_stop import CLEANUP_STOP_STEP, CleanupStopEvent
 from rke2_acceptance.components.secrets.credential import CredentialCleanup
 from rke2_acceptance.records.applylog.record import LineKind, LogLine
 from rke2_acceptance.session.outcomes import NotRunError, RunInterruptedError
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable, Iterator, Mapping
-
-    from rke2_acceptance.drills.context import DrillContext
-    from rke2_acceptance.procedures.gates import Gate
-    from rke2_acceptance.session.run import Run
+lazy from rke2_acceptance.drills.context import DrillContext
+lazy from rke2_acceptance.procedures.gates import Gate
+lazy from rke2_acceptance.session.run import Run
 
 
 def create_credential_cleanup(

@@ -1,29 +1,22 @@
 """Lists for `--plan` what the guard of a user's drill reads."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
+from collections.abc import Sequence
 
 from rke2_acceptance.cluster.inventory.parts import Part
 from rke2_acceptance.cluster.queries.host.machine import Machines
 from rke2_acceptance.components.control_plane.servers import Servers
 from rke2_acceptance.drills.safety import DISRUPTION_KINDS
 from rke2_acceptance.session.changes.leftovers import read_states
-
-if TYPE_CHECKING:
-    from collections.abc import Sequence
-
-    from rke2_acceptance.cluster.inventory.cluster import Cluster, Node
-    from rke2_acceptance.drills.plan import PlanningClient
+lazy from rke2_acceptance.cluster.inventory.cluster import Cluster, Node
+lazy from rke2_acceptance.components.vip.keepalived import Keepalived
+lazy from rke2_acceptance.drills.plan import PlanningClient
+lazy from rke2_acceptance.operations.disruption.assessment import assess
+lazy from rke2_acceptance.operations.disruption.model import Disruption
+lazy from rke2_acceptance.operations.disruption.policy import POLICIES, Caller
 
 
 def plan_server_reads(cluster: Cluster, client: PlanningClient, nodes: Sequence[Node]) -> None:
     """Plan what `ServerGuard` reads around each test, and before one of these nodes goes down."""
-    from rke2_acceptance.components.vip.keepalived import Keepalived
-    from rke2_acceptance.operations.disruption.assessment import assess
-    from rke2_acceptance.operations.disruption.model import Disruption
-    from rke2_acceptance.operations.disruption.policy import POLICIES, Caller
-
     client.clear_cache()
     Servers(cluster, client).states()
     Servers(cluster, client).votes()

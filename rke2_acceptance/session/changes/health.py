@@ -1,8 +1,6 @@
 """The health checks that the session passes to the drill engine."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
+from collections.abc import Sequence
 
 from rke2_acceptance.cluster.queries.findings import Finding
 from rke2_acceptance.components.control_plane.health import check_control_plane_health
@@ -14,14 +12,11 @@ from rke2_acceptance.components.restore_drill.workloads_before_restore import (
     check_only_control_planes,
 )
 from rke2_acceptance.drills.health import DisruptionKind, HealthChecks
-
-if TYPE_CHECKING:
-    from collections.abc import Sequence
-
-    from rke2_acceptance.cluster.inventory.cluster import Cluster, Node
-    from rke2_acceptance.cluster.queries.findings import Findings
-    from rke2_acceptance.cluster.queries.requests import Client
-    from rke2_acceptance.drills.read_only_context import ReadOnlyContext
+lazy from rke2_acceptance.cluster.inventory.cluster import Cluster, Node
+lazy from rke2_acceptance.cluster.queries.findings import Findings
+lazy from rke2_acceptance.cluster.queries.requests import Client
+lazy from rke2_acceptance.drills.read_only_context import ReadOnlyContext
+lazy from rke2_acceptance.operations.disruption.assessment import check_for_drill
 
 
 def _check_only_control_planes(cluster: Cluster, client: Client) -> Findings:
@@ -47,7 +42,6 @@ def _check_disruption(
 ) -> Findings:
     """Return the obstacles that refuse a drill."""
     # The start rules take time to import, and most runs take no node down.
-    from rke2_acceptance.operations.disruption.assessment import check_for_drill
 
     return check_for_drill(context, nodes, kind)
 

@@ -6,13 +6,12 @@ A cordon is identified by the time of its taint, so that one which a person lift
 not taken for the drill's leftover.
 """
 
-from __future__ import annotations
-
 import re
 import shlex
+from collections.abc import Collection, Iterator, Mapping
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from rke2_acceptance.cluster.inventory.parts import Part
 from rke2_acceptance.cluster.queries.findings import Finding, Fix, Level
@@ -26,16 +25,12 @@ from rke2_acceptance.common.messages.text import sanitize
 from rke2_acceptance.components.control_plane.servers import Servers
 from rke2_acceptance.drills.advice import adapt_advice
 from rke2_acceptance.drills.disruptive_commands import CommandEffect
-
-if TYPE_CHECKING:
-    from collections.abc import Collection, Iterator, Mapping
-
-    from rke2_acceptance.cluster.inventory.cluster import Cluster, Node
-    from rke2_acceptance.cluster.queries.host.units import Unit
-    from rke2_acceptance.cluster.queries.kube.nodes import RegisteredNode
-    from rke2_acceptance.cluster.queries.polling import OnWait
-    from rke2_acceptance.cluster.queries.requests import Client
-    from rke2_acceptance.cluster.transport.remote_client import RemoteClient
+lazy from rke2_acceptance.cluster.inventory.cluster import Cluster, Node
+lazy from rke2_acceptance.cluster.queries.host.units import Unit
+lazy from rke2_acceptance.cluster.queries.kube.nodes import RegisteredNode
+lazy from rke2_acceptance.cluster.queries.polling import OnWait
+lazy from rke2_acceptance.cluster.queries.requests import Client
+lazy from rke2_acceptance.cluster.transport.remote_client import RemoteClient
 
 # The apply log stores these names.
 CORDON: Final = "cordon"

@@ -1,19 +1,15 @@
 """Rewords pytest's `assert 384 == 256` as the value that was observed and the one expected."""
 
-from __future__ import annotations
-
 import ast
 import re
 from copy import deepcopy
-from typing import TYPE_CHECKING, Final
+from types import FrameType
+from typing import Final
 
 from rke2_acceptance.cluster.queries.findings import Finding
 from rke2_acceptance.common.messages.text import shorten
 from rke2_acceptance.records.applylog.redaction.redact import redact
 from rke2_acceptance.session.checks.assertion_tracing import find_assertion
-
-if TYPE_CHECKING:
-    from types import FrameType
 
 _MAX_VALUE_LENGTH: Final = 150
 # Each operator, and what it expects of its left operand and of its right one.

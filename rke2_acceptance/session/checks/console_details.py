@@ -1,10 +1,9 @@
 """Keeps the commands, output and compared values of users' tests for `-vv`. No file gets them."""
 
-from __future__ import annotations
-
+from collections.abc import Iterable, Iterator
 from dataclasses import replace
 from itertools import chain
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 import pytest
 
@@ -12,11 +11,7 @@ from rke2_acceptance.records.applylog.describe import format_evidence_lines
 from rke2_acceptance.records.applylog.evidence import MAX_FILE_BYTES, build_evidence
 from rke2_acceptance.session.checks import subprocesses
 from rke2_acceptance.session.output.sanitize import sanitize_output, sanitize_output_line
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator
-
-    from rke2_acceptance.cluster.queries.requests import Result
+lazy from rke2_acceptance.cluster.queries.requests import Result
 
 _DETAILS: Final = pytest.StashKey[dict[str, list[str]]]()
 

@@ -1,9 +1,8 @@
 """Hooks that keep a custom check from passing in cases that plain pytest would overlook."""
 
-from __future__ import annotations
-
 import inspect
 import threading
+from collections.abc import Generator
 from typing import TYPE_CHECKING
 
 import pytest
@@ -18,8 +17,6 @@ from rke2_acceptance.session.own_gates.running import get_logged_key
 from rke2_acceptance.session.state import RUN
 
 if TYPE_CHECKING:
-    from collections.abc import Generator
-
     from rke2_acceptance.session.outcomes import GateAttempt
     from rke2_acceptance.session.run import Run
 

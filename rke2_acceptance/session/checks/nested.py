@@ -5,11 +5,11 @@ checks go through the same hooks as any other, but their gate reports and logs t
 The hook `pytest_collection_modifyitems` is not used.
 """
 
-from __future__ import annotations
-
+from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import replace
-from typing import TYPE_CHECKING, Final
+from pathlib import Path
+from typing import Final
 
 import pytest
 from _pytest.config import ConftestImportFailure
@@ -26,14 +26,9 @@ from rke2_acceptance.session.entry import has_gate_decorator
 from rke2_acceptance.session.marks import CUSTOM_CHECK, IS_NESTED
 from rke2_acceptance.session.own_gates import inspection
 from rke2_acceptance.session.state import SIGNAL_HANDLER
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator, Sequence
-    from pathlib import Path
-
-    from rke2_acceptance.operations.roll_checks.check_files import CheckFiles
-    from rke2_acceptance.session.outcomes import GateAttempt
-    from rke2_acceptance.session.run import Run
+lazy from rke2_acceptance.operations.roll_checks.check_files import CheckFiles
+lazy from rke2_acceptance.session.outcomes import GateAttempt
+lazy from rke2_acceptance.session.run import Run
 
 _FIXTURES_THAT_CHANGE: Final = (
     "drill_context",

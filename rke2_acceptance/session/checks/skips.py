@@ -1,8 +1,6 @@
 """Verdicts of custom checks that are skipped or expected to fail; `--allow-skips` accepts them."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
+from collections.abc import Generator
 
 import pytest
 
@@ -13,9 +11,6 @@ from rke2_acceptance.session.checks import error_messages, execution, subprocess
 from rke2_acceptance.session.marks import CUSTOM_CHECK
 from rke2_acceptance.session.outcomes import RunInterruptedError, SkippedError
 from rke2_acceptance.session.state import RUN
-
-if TYPE_CHECKING:
-    from collections.abc import Generator
 
 
 @pytest.hookimpl(wrapper=True)

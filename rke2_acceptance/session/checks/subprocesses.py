@@ -3,23 +3,19 @@
 Their arguments and their output come from the workstation, and often contain a credential.
 """
 
-from __future__ import annotations
-
 import os
 import re
 import subprocess
 import sys
 import traceback
+from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
-from typing import TYPE_CHECKING, Any, Final
+from types import FrameType
+from typing import Any, Final
 
 import pytest
 
 from rke2_acceptance.records.applylog.redaction.redact import REDACTOR
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator, Sequence
-    from types import FrameType
 
 type Process = (
     subprocess.CalledProcessError

@@ -3,15 +3,15 @@
 A literal secret in a source line cannot be recognized, so no source line is ever stored in a file.
 """
 
-from __future__ import annotations
-
 import linecache
 import os
 import re
 import sys
 import traceback
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
-from typing import TYPE_CHECKING, Final
+from types import FrameType
+from typing import Final
 
 import pytest
 
@@ -20,12 +20,7 @@ from rke2_acceptance.common.messages.text import shorten
 from rke2_acceptance.session.checks import console_details, subprocesses
 from rke2_acceptance.session.checks.assertion_tracing import is_library_file
 from rke2_acceptance.session.output.sanitize import sanitize_output_line
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator, Sequence
-    from types import FrameType
-
-    from rke2_acceptance.records.report.cards import Card
+lazy from rke2_acceptance.records.report.cards import Card
 
 _MAX_FRAMES: Final = 20
 _MAX_SOURCE_LENGTH: Final = 300

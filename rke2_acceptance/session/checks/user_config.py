@@ -4,21 +4,18 @@ The command runs pytest with the suite's configuration. It takes no other settin
 because an `addopts` that is meant for other tests would break the run.
 """
 
-from __future__ import annotations
-
 import os
 import shlex
 import sys
-from typing import TYPE_CHECKING, Final
+from collections.abc import Callable, Iterable
+from pathlib import Path
+from typing import Final
 
 import pytest
 from _pytest.config.findpaths import CONFIG_LOADERS_BY_NAME, load_config_dict_from_file
 
 from rke2_acceptance.common.workstation.installation import SUITE_DIR
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable
-    from pathlib import Path
+lazy from rke2_acceptance.session.state import add_early_note
 
 _PYTHONPATH: Final = pytest.StashKey[list[str]]()
 """The entries of `sys.path` that come from a user's `pythonpath`."""
@@ -55,8 +52,6 @@ def adopt_file(config: pytest.Config, file: Path) -> bool:
         TypeError,
         AttributeError,
     ):
-        from rke2_acceptance.session.state import add_early_note
-
         # The error's text may quote a line of the file, and notes are stored in the report.
         add_early_note(
             config,

@@ -1,14 +1,14 @@
 """Runs custom checks together with the suite's gates or health checks: `-m health my-checks/`."""
 
-from __future__ import annotations
-
 import importlib.util
 import os
 import re
 import sys
 import tomllib
+from collections.abc import Callable, Generator
+from pathlib import Path
 from types import ModuleType
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 import pytest
 
@@ -18,10 +18,6 @@ from rke2_acceptance.session.arguments import invocation
 from rke2_acceptance.session.installed_gates import list_selected_markers
 from rke2_acceptance.session.marks import GATE_TESTS, get_gate
 from rke2_acceptance.session.state import ADDED_DIRECTORIES
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Generator
-    from pathlib import Path
 
 _SUITE_TESTS_DIR: Final = SUITE_DIR / "tests"
 _SUITE_PACKAGE: Final = "rke2_suite"

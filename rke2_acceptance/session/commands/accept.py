@@ -1,9 +1,7 @@
 """`--accept='GATE: REASON'`, which logs a person's decision, or withdraws it with `not done`."""
 
-from __future__ import annotations
-
+from collections.abc import Callable
 from datetime import UTC, datetime
-from typing import TYPE_CHECKING
 
 import pytest
 
@@ -33,12 +31,8 @@ from rke2_acceptance.session.interrupts import SignalHandler
 from rke2_acceptance.session.order import withdrawals
 from rke2_acceptance.session.output.sanitize import sanitize_output_line
 from rke2_acceptance.session.state import CLUSTER, SIGNAL_HANDLER
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    from rke2_acceptance.records.applylog.record import GateRecord
-    from rke2_acceptance.session.run import Run
+lazy from rke2_acceptance.records.applylog.record import GateRecord
+lazy from rke2_acceptance.session.run import Run
 
 
 def run_accept_command(config: pytest.Config) -> bool:

@@ -1,10 +1,10 @@
 """`--write-inventory`, which saves a discovered cluster. It runs no gate and writes no log."""
 
-from __future__ import annotations
-
 import shlex
+from collections.abc import Iterable
 from pathlib import Path
-from typing import TYPE_CHECKING
+
+lazy import pytest
 
 from rke2_acceptance.cluster.inventory.loader import InventoryError
 from rke2_acceptance.cluster.queries.findings import Finding, get_hint_label
@@ -18,13 +18,7 @@ from rke2_acceptance.session.output.live import LiveLine
 from rke2_acceptance.session.output.sanitize import sanitize_output
 from rke2_acceptance.session.shared_client import get_shared_client
 from rke2_acceptance.session.state import CLIENT, CLUSTER
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable
-
-    import pytest
-
-    from rke2_acceptance.cluster.inventory.cluster import Cluster
+lazy from rke2_acceptance.cluster.inventory.cluster import Cluster
 
 
 def run_init_command(config: pytest.Config) -> bool:

@@ -3,14 +3,13 @@
 PYTEST_DONT_REWRITE: the command imports it before pytest starts.
 """
 
-from __future__ import annotations
-
 import os
 import re
 import sys
+from collections.abc import Generator
 from functools import cache
 from pathlib import Path
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 import pytest
 from _pytest.config import get_config
@@ -20,9 +19,6 @@ from rke2_acceptance.common.messages.exhaustion import describe_exhaustion
 from rke2_acceptance.common.messages.text import find_similar
 from rke2_acceptance.common.workstation.installation import COMMAND_NAME, SUITE_DIR
 from rke2_acceptance.session.checks import user_config
-
-if TYPE_CHECKING:
-    from collections.abc import Generator
 
 _PLUGIN_FLAGS: Final = ("--self-contained-html", "--sudo")
 """The flags of the pytest plugins that the suite depends on."""

@@ -1,11 +1,10 @@
 """`--clear-latch` and `--release-lock`, which log a named person's decision and run no gate."""
 
-from __future__ import annotations
-
 import re
 import shlex
+from collections.abc import Iterator
 from functools import partial
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import pytest
 
@@ -44,9 +43,6 @@ from rke2_acceptance.session.restore.ended import have_servers_recovered
 from rke2_acceptance.session.run import Run
 from rke2_acceptance.session.startup import get_operator_name
 from rke2_acceptance.session.state import CLUSTER
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
 
 _RUN_ID_PATTERN = re.compile(r"\d{8}T\d{6}Z-[0-9a-f]+")
 

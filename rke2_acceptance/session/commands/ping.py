@@ -1,9 +1,10 @@
 """`--ping`, which checks SSH login, sudo and the clock on every host. It writes no log."""
 
-from __future__ import annotations
-
+from collections.abc import Iterator
 from contextlib import suppress
-from typing import TYPE_CHECKING, NamedTuple
+from typing import NamedTuple
+
+lazy import pytest
 
 from rke2_acceptance.cluster.inventory.parts import Part
 from rke2_acceptance.cluster.queries.findings import Diagnose, Finding, Fix, Hint, get_hint_label
@@ -18,14 +19,8 @@ from rke2_acceptance.session.output.live import LiveLine
 from rke2_acceptance.session.output.sanitize import sanitize_output
 from rke2_acceptance.session.shared_client import get_shared_client
 from rke2_acceptance.session.state import CLUSTER
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
-
-    import pytest
-
-    from rke2_acceptance.cluster.inventory.cluster import Cluster
-    from rke2_acceptance.cluster.transport.remote_client import RemoteClient
+lazy from rke2_acceptance.cluster.inventory.cluster import Cluster
+lazy from rke2_acceptance.cluster.transport.remote_client import RemoteClient
 
 _PING_COMMANDS = (CLOCK_COMMAND, "sudo -n true", "hostname")
 

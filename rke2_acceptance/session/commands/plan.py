@@ -1,9 +1,10 @@
 """`--plan`, which prints every command and its host in order, without contacting any host."""
 
-from __future__ import annotations
-
+from collections.abc import Iterator, Mapping, Sequence
 from itertools import groupby
-from typing import TYPE_CHECKING, Final
+from typing import Final
+
+lazy import pytest
 
 from rke2_acceptance.cluster.queries.prefetch import list_first_requests
 from rke2_acceptance.cluster.queries.requests import (
@@ -38,15 +39,9 @@ from rke2_acceptance.session.health.settings import LEFT_OUT_CHECKS
 from rke2_acceptance.session.marks import CUSTOM_CHECK, get_gate, get_gate_key
 from rke2_acceptance.session.order import attesting, withdrawals
 from rke2_acceptance.session.state import CLUSTER, LEFT_OUT_GATES
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator, Mapping, Sequence
-
-    import pytest
-
-    from rke2_acceptance.cluster.inventory.cluster import Cluster
-    from rke2_acceptance.cluster.queries.requests import Request
-    from rke2_acceptance.drills.plan import PlanEntry
+lazy from rke2_acceptance.cluster.inventory.cluster import Cluster
+lazy from rke2_acceptance.cluster.queries.requests import Request
+lazy from rke2_acceptance.drills.plan import PlanEntry
 
 _BATCH_HEADING: Final = "in one batch, when the phase starts"
 _INDENT: Final = "  "

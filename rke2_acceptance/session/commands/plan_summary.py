@@ -3,14 +3,13 @@
 It has what a person needs to know before authorizing the run, and omits the commands.
 """
 
-from __future__ import annotations
-
 import math
 import re
 from collections import Counter
+from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from itertools import groupby, pairwise
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from rke2_acceptance.cluster.queries.milestones import GUARDING, LOCKING, RESET
 from rke2_acceptance.cluster.queries.requests import KUBERNETES, HostCommand
@@ -20,12 +19,8 @@ from rke2_acceptance.drills.plan import PlannedRequests, PlanNote
 from rke2_acceptance.procedures.gates import build_graph
 from rke2_acceptance.records.applylog.escaping import to_single_line
 from rke2_acceptance.records.report.layout import wrap_text
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator, Sequence
-
-    from rke2_acceptance.cluster.inventory.cluster import Cluster
-    from rke2_acceptance.session.commands.dry_run import PlanSection
+lazy from rke2_acceptance.cluster.inventory.cluster import Cluster
+lazy from rke2_acceptance.session.commands.dry_run import PlanSection
 
 _UNDO_TIMER_PATTERN: Final = re.compile(r" --on-active=(?P<after>\d+)s ")
 _NO_RETURN_LABEL: Final = "NO RETURN"

@@ -1,9 +1,7 @@
 """The hooks for the health options. Every pytest run loads this module, so it imports little."""
 
-from __future__ import annotations
-
 import sys
-from typing import TYPE_CHECKING
+from collections.abc import Generator
 
 import pytest
 
@@ -19,9 +17,6 @@ from rke2_acceptance.session.arguments.shared_options import share_options
 from rke2_acceptance.session.arguments.user_options import find_user_options
 from rke2_acceptance.session.health import settings
 from rke2_acceptance.session.state import CLUSTER, ERROR_HAS_COMMAND, SELECTED_ITEMS, SUITE_ACTIVE
-
-if TYPE_CHECKING:
-    from collections.abc import Generator
 
 
 @pytest.hookimpl(wrapper=True)

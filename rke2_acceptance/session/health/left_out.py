@@ -1,9 +1,5 @@
 """Deselects the health checks that do not apply to the cluster, and remembers why."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
-
 import pytest
 
 from rke2_acceptance.cluster.inventory.health_checks import (
@@ -19,10 +15,8 @@ from rke2_acceptance.session import target
 from rke2_acceptance.session.health import settings
 from rke2_acceptance.session.health.selection import get_check_id
 from rke2_acceptance.session.state import CLUSTER, SELECTED_ITEMS
-
-if TYPE_CHECKING:
-    from rke2_acceptance.cluster.inventory.cluster import Cluster
-    from rke2_acceptance.records.applylog.state.log_state import LogState
+lazy from rke2_acceptance.cluster.inventory.cluster import Cluster
+lazy from rke2_acceptance.records.applylog.state.log_state import LogState
 
 
 def deselect_inapplicable_checks(session: pytest.Session) -> None:

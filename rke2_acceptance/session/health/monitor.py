@@ -3,17 +3,16 @@
 The monitor wraps pytest's whole session, so that a run that is rejected is reported too.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import signal
 import tempfile
 import threading
+from collections.abc import Callable, Generator
 from contextlib import ExitStack, suppress
 from datetime import UTC, datetime
 from pathlib import Path
-from typing import IO, TYPE_CHECKING, Final
+from typing import IO, Final
 
 import msgspec
 import pytest
@@ -40,9 +39,6 @@ from rke2_acceptance.session.arguments.options import Terminal
 from rke2_acceptance.session.health import settings
 from rke2_acceptance.session.output.run_summary import get_run_summary, redact_record
 from rke2_acceptance.session.state import CLUSTER, REPORT_ERRORS, ROLL_REQUEST, RUN, SIGNAL_HANDLER
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Generator
 
 _GRACE_SECONDS: Final = 10.0
 

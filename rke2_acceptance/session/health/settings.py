@@ -1,7 +1,5 @@
 """Reads and validates the health options. Every pytest run loads this, so it imports little."""
 
-from __future__ import annotations
-
 import os
 import re
 from collections.abc import Mapping

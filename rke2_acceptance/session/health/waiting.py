@@ -4,17 +4,13 @@ All attempts are one run, so that it logs in once, and those that are expected t
 neither the history nor the webhook.
 """
 
-from __future__ import annotations
-
 import time
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 import pytest
 
 from rke2_acceptance.session.health import settings
-
-if TYPE_CHECKING:
-    from rke2_acceptance.session.output.live import LiveLine
+lazy from rke2_acceptance.session.output.live import LiveLine
 
 _PAUSES: Final = (2.0, 5.0, 10.0, 15.0)
 """The seconds between attempts. The last value repeats, which spares a cluster that struggles."""

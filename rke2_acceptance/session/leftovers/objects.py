@@ -4,10 +4,9 @@ Objects of live runs, and of runs that are not in this log, are left alone. Noth
 whatever cannot be queried or removed is reported in the run's notes.
 """
 
-from __future__ import annotations
-
+from collections.abc import Callable, Iterable, Sequence
 from functools import partial
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from rke2_acceptance.cluster.queries.findings import Fix
 from rke2_acceptance.cluster.queries.kube.namespaces import Namespace, Namespaces
@@ -38,13 +37,9 @@ from rke2_acceptance.drills.sandbox.sandbox import Sandbox
 from rke2_acceptance.procedures.gates import build_graph
 from rke2_acceptance.records.applylog.liveness import may_run_be_alive
 from rke2_acceptance.records.applylog.record import LineKind, LogLine
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable, Sequence
-
-    from rke2_acceptance.cluster.inventory.cluster import Cluster
-    from rke2_acceptance.procedures.model.gate import Step
-    from rke2_acceptance.session.run_state import RunState
+lazy from rke2_acceptance.cluster.inventory.cluster import Cluster
+lazy from rke2_acceptance.procedures.model.gate import Step
+lazy from rke2_acceptance.session.run_state import RunState
 
 SECRET_STEPS: Final = CREATE_SECRET_STEP_PREFIX, REMOVE_SECRET_STEP_PREFIX
 NAMESPACE_STEPS: Final = "make Namespace ", "remove Namespace "

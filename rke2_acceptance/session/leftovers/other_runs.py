@@ -1,10 +1,8 @@
 """Notes about other runs: those that were killed, and those that are running a drill."""
 
-from __future__ import annotations
-
+from collections.abc import Iterator
 from contextlib import suppress
 from datetime import UTC, datetime
-from typing import TYPE_CHECKING
 
 from rke2_acceptance.common.findings.verdicts import InconclusiveError, Verdict
 from rke2_acceptance.common.messages.times import parse_utc
@@ -20,11 +18,7 @@ from rke2_acceptance.records.applylog.record import LineKind, list_or_empty
 from rke2_acceptance.records.applylog.state import history
 from rke2_acceptance.records.applylog.state.drills import RunningDrill, find_running_drills
 from rke2_acceptance.session.leftovers.objects import may_be_running
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
-
-    from rke2_acceptance.session.run_state import RunState
+lazy from rke2_acceptance.session.run_state import RunState
 
 
 def describe_local_runs(run: RunState) -> Iterator[str]:

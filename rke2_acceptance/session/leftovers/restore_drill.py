@@ -1,11 +1,8 @@
 """Undoes a restore drill that never reset etcd, and cleans up after one that was recovered."""
 
-from __future__ import annotations
-
 import re
 from contextlib import suppress
 from functools import partial
-from typing import TYPE_CHECKING
 
 from rke2_acceptance.cluster.queries.findings import (
     Hint,
@@ -33,11 +30,9 @@ from rke2_acceptance.records.applylog.state.drills import (
     UnfinishedDrill,
 )
 from rke2_acceptance.session.leftovers.undo_context import create_undo_context
-
-if TYPE_CHECKING:
-    from rke2_acceptance.cluster.inventory.cluster import Node
-    from rke2_acceptance.drills.context import DrillContext
-    from rke2_acceptance.session.run_state import RunState
+lazy from rke2_acceptance.cluster.inventory.cluster import Node
+lazy from rke2_acceptance.drills.context import DrillContext
+lazy from rke2_acceptance.session.run_state import RunState
 
 _UNIT_OF_RUN = re.compile(rf"rke2-(?:undo|drill)-([0-9A-Za-z-]+)-{RESTORE_GATE}[.-]")
 

@@ -1,19 +1,14 @@
 """Lets this run finish the undo of a drill that a dead run has begun."""
 
-from __future__ import annotations
-
 from datetime import UTC, datetime
 from itertools import count
-from typing import TYPE_CHECKING
 
 from rke2_acceptance.drills.advice import adapt_log_fields
 from rke2_acceptance.drills.authorization import Authorization
 from rke2_acceptance.drills.context import DrillContext
 from rke2_acceptance.drills.locks import DrillLocks
-
-if TYPE_CHECKING:
-    from rke2_acceptance.records.applylog.state.drills import UnfinishedDrill
-    from rke2_acceptance.session.run_state import RunState
+lazy from rke2_acceptance.records.applylog.state.drills import UnfinishedDrill
+lazy from rke2_acceptance.session.run_state import RunState
 
 # The units of the undo must not have the same names as those of the dead run's steps.
 _FIRST_STEP_NUMBER = 101

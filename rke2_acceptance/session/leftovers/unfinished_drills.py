@@ -1,11 +1,9 @@
 """Recovers and reports the drills that earlier runs did not finish, at the start of a run."""
 
-from __future__ import annotations
-
 import shlex
+from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 from functools import partial
 from itertools import chain
-from typing import TYPE_CHECKING
 
 from rke2_acceptance.cluster.inventory.parts import Part
 from rke2_acceptance.cluster.queries.commands import KUBECTL
@@ -51,17 +49,13 @@ from rke2_acceptance.records.standing.drill_advice import build_unlock_options, 
 from rke2_acceptance.session.leftovers.objects import may_be_running
 from rke2_acceptance.session.leftovers.restore_drill import recover_aborted_restore
 from rke2_acceptance.session.leftovers.undo_context import create_undo_context
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
-
-    from rke2_acceptance.cluster.inventory.cluster import Cluster, Node
-    from rke2_acceptance.cluster.queries.findings import Findings
-    from rke2_acceptance.cluster.queries.requests import Client
-    from rke2_acceptance.drills.context import DrillContext
-    from rke2_acceptance.records.applylog.record import GateRecord
-    from rke2_acceptance.records.applylog.state.drills import UnfinishedDrill
-    from rke2_acceptance.session.run_state import RunState
+lazy from rke2_acceptance.cluster.inventory.cluster import Cluster, Node
+lazy from rke2_acceptance.cluster.queries.findings import Findings
+lazy from rke2_acceptance.cluster.queries.requests import Client
+lazy from rke2_acceptance.drills.context import DrillContext
+lazy from rke2_acceptance.records.applylog.record import GateRecord
+lazy from rke2_acceptance.records.applylog.state.drills import UnfinishedDrill
+lazy from rke2_acceptance.session.run_state import RunState
 
 _RECOVERED_MESSAGE = "the servers are healthy, and no drill unit, lock or latch remains"
 _MAX_PROBLEMS = 4

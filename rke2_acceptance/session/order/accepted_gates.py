@@ -1,9 +1,7 @@
 """Applies acceptances to a run: whether one still covers a failure, and what it may not start."""
 
-from __future__ import annotations
-
+from collections.abc import Iterator, Mapping
 from dataclasses import replace
-from typing import TYPE_CHECKING
 
 from rke2_acceptance.cluster.queries.findings import Finding, Hint
 from rke2_acceptance.records.applylog.declarations import DIGEST_FACT
@@ -15,16 +13,12 @@ from rke2_acceptance.session.earlier_wordings import list_earlier_versions
 from rke2_acceptance.session.fault_identities import describe_change
 from rke2_acceptance.session.outcomes import decide_verdict
 from rke2_acceptance.session.records import serialize_failure
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator, Mapping
-
-    from rke2_acceptance.cluster.inventory.cluster import Cluster
-    from rke2_acceptance.procedures.model.gate import Gate
-    from rke2_acceptance.records.applylog.canonical_json import JSON
-    from rke2_acceptance.records.applylog.record import Acceptance, GateRecord
-    from rke2_acceptance.session.outcomes import GateAttempt
-    from rke2_acceptance.session.run_state import RunState
+lazy from rke2_acceptance.cluster.inventory.cluster import Cluster
+lazy from rke2_acceptance.procedures.model.gate import Gate
+lazy from rke2_acceptance.records.applylog.canonical_json import JSON
+lazy from rke2_acceptance.records.applylog.record import Acceptance, GateRecord
+lazy from rke2_acceptance.session.outcomes import GateAttempt
+lazy from rke2_acceptance.session.run_state import RunState
 
 
 def find_lasting_acceptance(run: RunState, attempt: GateAttempt) -> Acceptance | None:

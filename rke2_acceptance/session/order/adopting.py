@@ -1,7 +1,5 @@
 """Implements `--adopt`: gates that cannot be repeated are attested, and the rest are measured."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING, Final
 
 import pytest

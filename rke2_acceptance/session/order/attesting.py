@@ -1,11 +1,9 @@
 """Handles `--attest=GATE=TEXT`, and the attestations of earlier runs that are still valid."""
 
-from __future__ import annotations
-
 import re
+from collections.abc import Collection, Iterable, Iterator, Mapping
 from contextlib import suppress
 from datetime import UTC, date, datetime
-from typing import TYPE_CHECKING
 
 import pytest
 
@@ -28,13 +26,9 @@ from rke2_acceptance.session.arguments.parsing import (
     parse_required_text,
 )
 from rke2_acceptance.session.order import withdrawals
-
-if TYPE_CHECKING:
-    from collections.abc import Collection, Iterable, Iterator, Mapping
-
-    from rke2_acceptance.cluster.inventory.cluster import Cluster
-    from rke2_acceptance.records.applylog.record import GateRecord
-    from rke2_acceptance.records.applylog.state.log_state import LogState
+lazy from rke2_acceptance.cluster.inventory.cluster import Cluster
+lazy from rke2_acceptance.records.applylog.record import GateRecord
+lazy from rke2_acceptance.records.applylog.state.log_state import LogState
 
 _DATE = re.compile(r"(?<!\d)\d{4}-\d\d-\d\d(?!\d)")
 _MIN_REFERENCE_LENGTH = 6

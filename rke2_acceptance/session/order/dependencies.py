@@ -7,9 +7,7 @@ A name that one of the user's tests declares means that test, even if a gate has
 plugin then knows the gate under another name, so that neither result can stand in for the other.
 """
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 import pytest
 from pytest_dependency import DependencyItemStatus, DependencyManager
@@ -19,10 +17,8 @@ from rke2_acceptance.procedures.gates import find_gate
 from rke2_acceptance.session.marks import get_gate, get_gate_key, get_node
 from rke2_acceptance.session.order.prerequisites import find_unsatisfied
 from rke2_acceptance.session.state import add_early_note
-
-if TYPE_CHECKING:
-    from rke2_acceptance.procedures.model.procedure import TaskGraph
-    from rke2_acceptance.session.run_state import RunState
+lazy from rke2_acceptance.procedures.model.procedure import TaskGraph
+lazy from rke2_acceptance.session.run_state import RunState
 
 _USER_NAMES: Final = pytest.StashKey[set[str]]()
 

@@ -1,20 +1,17 @@
 """Reads what gates need from earlier runs: a gate's history, and the start of the restore."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, Any
+from collections.abc import Iterable, Mapping
+from typing import Any
 
 from rke2_acceptance.cluster.queries.finding_codes import FindingCode
 from rke2_acceptance.cluster.queries.findings import Finding
 from rke2_acceptance.common.findings.verdicts import InconclusiveError, Verdict
 from rke2_acceptance.records.applylog.record import LineKind
 from rke2_acceptance.records.applylog.state.history import list_gate_records
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable, Mapping
-
-    from rke2_acceptance.components.restore_drill.snapshot import RestoreBaseline
-    from rke2_acceptance.records.applylog.record import LogLine
+lazy from rke2_acceptance.components.restore_drill.restore import BEGIN_RESTORE_STEP
+lazy from rke2_acceptance.components.restore_drill.snapshot import RestoreBaseline
+lazy from rke2_acceptance.components.secrets.at_rest import FAILED_AT_KEY
+lazy from rke2_acceptance.records.applylog.record import LogLine
 
 
 def list_gate_history(
@@ -26,8 +23,6 @@ def list_gate_history(
     not identify the cluster are included, because they can only make the result stricter. The list
     is empty if `identity` is None.
     """
-    from rke2_acceptance.components.secrets.at_rest import FAILED_AT_KEY
-
     if not identity:
         return []
     history: list[Mapping[str, Any]] = []
@@ -47,9 +42,6 @@ def read_last_restore_start(
     Raises:
         InconclusiveError: The log contains no restore, or lacks these values for a node.
     """
-    from rke2_acceptance.components.restore_drill.restore import BEGIN_RESTORE_STEP
-    from rke2_acceptance.components.restore_drill.snapshot import RestoreBaseline
-
     steps: Iterable[Any] = (line.fields for line in lines if line.kind is LineKind.STEP)
     if not (starts := [step for step in steps if step.get("step") == BEGIN_RESTORE_STEP]):
         # Readers of the log recognize by this code that nothing was measured.

@@ -1,7 +1,6 @@
 """Says when a run has moved the lab past phases that have not passed. The lab never goes back."""
 
-from __future__ import annotations
-
+from collections.abc import Generator
 from contextlib import suppress
 from typing import TYPE_CHECKING, Final
 
@@ -13,8 +12,6 @@ from rke2_acceptance.session.order.prerequisites import find_unsatisfied
 from rke2_acceptance.session.state import RUN
 
 if TYPE_CHECKING:
-    from collections.abc import Generator
-
     from rke2_acceptance.procedures.model.gate import Step
     from rke2_acceptance.session.run_state import RunState
 

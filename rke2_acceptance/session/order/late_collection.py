@@ -1,9 +1,7 @@
 """Collects the tests of a gate that the paths on the command line have left out."""
 
-from __future__ import annotations
-
+from collections.abc import Iterator
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 import pytest
 
@@ -12,11 +10,7 @@ from rke2_acceptance.procedures.gates.sources import list_gate_directories
 from rke2_acceptance.session.checks.with_suite import collect_gate_file
 from rke2_acceptance.session.marks import get_gate
 from rke2_acceptance.session.state import CLUSTER, COLLECTED_ITEMS
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
-
-    from rke2_acceptance.procedures.gates import Gate
+lazy from rke2_acceptance.procedures.gates import Gate
 
 
 def collect_safety_gate(session: pytest.Session, gate: Gate) -> list[pytest.Item]:

@@ -1,9 +1,6 @@
 """Skips the drills that are already done when their phase is checked again."""
 
-from __future__ import annotations
-
 import re
-from typing import TYPE_CHECKING
 
 import pytest
 
@@ -13,11 +10,9 @@ from rke2_acceptance.records.applylog.state.drills import UNDO_SUFFIX
 from rke2_acceptance.records.report.run_summary import NOT_DUE
 from rke2_acceptance.session.marks import get_gate_key
 from rke2_acceptance.session.output.sanitize import sanitize_output
-
-if TYPE_CHECKING:
-    from rke2_acceptance.procedures.gates import Gate
-    from rke2_acceptance.records.applylog.record import GateRecord
-    from rke2_acceptance.session.run import Run
+lazy from rke2_acceptance.procedures.gates import Gate
+lazy from rke2_acceptance.records.applylog.record import GateRecord
+lazy from rke2_acceptance.session.run import Run
 
 
 def skip_if_not_due(item: pytest.Item, run: Run, gate: Gate) -> None:

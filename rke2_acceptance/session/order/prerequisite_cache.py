@@ -3,18 +3,14 @@
 Without it, each gate on each node would evaluate every earlier gate on every node again.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Self
+from typing import Self
 
 from rke2_acceptance.procedures.gates import find_gate
 from rke2_acceptance.records.applylog.record import LineKind
-
-if TYPE_CHECKING:
-    from rke2_acceptance.records.applylog.record import LogLine
-    from rke2_acceptance.records.applylog.state.gate_status import GateStatus
-    from rke2_acceptance.records.applylog.state.log_state import LogState
+lazy from rke2_acceptance.records.applylog.record import LogLine
+lazy from rke2_acceptance.records.applylog.state.gate_status import GateStatus
+lazy from rke2_acceptance.records.applylog.state.log_state import LogState
 
 
 @dataclass

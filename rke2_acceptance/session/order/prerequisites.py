@@ -1,20 +1,14 @@
 """Describes the prerequisites of a gate that are not satisfied."""
 
-from __future__ import annotations
-
+from collections.abc import Container, Iterable, Mapping
 from itertools import starmap
-from typing import TYPE_CHECKING
 
 from rke2_acceptance.procedures.gates import build_graph, get_gate
-
-if TYPE_CHECKING:
-    from collections.abc import Container, Iterable, Mapping
-
-    from rke2_acceptance.cluster.inventory.cluster import Cluster, Node
-    from rke2_acceptance.common.findings.verdicts import Verdict
-    from rke2_acceptance.procedures.gates import Gate
-    from rke2_acceptance.procedures.model.gate import Step
-    from rke2_acceptance.procedures.model.procedure import TaskGraph
+lazy from rke2_acceptance.cluster.inventory.cluster import Cluster, Node
+lazy from rke2_acceptance.common.findings.verdicts import Verdict
+lazy from rke2_acceptance.procedures.gates import Gate
+lazy from rke2_acceptance.procedures.model.gate import Step
+lazy from rke2_acceptance.procedures.model.procedure import TaskGraph
 
 
 def get_gate_nodes(gate: Gate, cluster: Cluster) -> tuple[Node, ...]:

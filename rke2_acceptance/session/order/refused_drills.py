@@ -1,9 +1,6 @@
 """Recognizes a drill that was refused or interrupted before any change, which erases nothing."""
 
-from __future__ import annotations
-
 from itertools import takewhile
-from typing import TYPE_CHECKING
 
 from rke2_acceptance.cluster.queries.milestones import (
     ARMING,
@@ -19,11 +16,9 @@ from rke2_acceptance.records.applylog.errors import LedgerError
 from rke2_acceptance.records.applylog.record import LineKind
 from rke2_acceptance.records.applylog.state.drills import SENDING
 from rke2_acceptance.session.outcomes import RunInterruptedError
-
-if TYPE_CHECKING:
-    from rke2_acceptance.session.changes.drills import DrillManager
-    from rke2_acceptance.session.outcomes import GateAttempt
-    from rke2_acceptance.session.run_state import RunState
+lazy from rke2_acceptance.session.changes.drills import DrillManager
+lazy from rke2_acceptance.session.outcomes import GateAttempt
+lazy from rke2_acceptance.session.run_state import RunState
 
 
 def keeps_earlier_verdict(run: RunState, attempt: GateAttempt) -> bool:

@@ -1,9 +1,8 @@
 """Fits pytest's ways of running tests again to gates: `--lf`, `--sw` and copied node ids."""
 
-from __future__ import annotations
-
 import re
-from typing import TYPE_CHECKING, Final
+from collections.abc import Generator
+from typing import Final
 
 import pytest
 
@@ -16,9 +15,6 @@ from rke2_acceptance.session.marks import get_gate
 from rke2_acceptance.session.order.selection import sort_gate_items
 from rke2_acceptance.session.output import terminal
 from rke2_acceptance.session.state import ROLL_REQUEST, SUITE_ACTIVE
-
-if TYPE_CHECKING:
-    from collections.abc import Generator
 
 _PLACEHOLDER_ID: Final = re.compile(rf"\[each-(node|{'|'.join(GateScope)})\]$")
 """Ends the id of a test for each node if it was collected without an inventory."""

@@ -4,10 +4,9 @@ The withdrawal of an acceptance has its own kind of line in the log, as a note h
 does not know that kind refuses the log, instead of taking a withdrawn acceptance for a valid one.
 """
 
-from __future__ import annotations
-
 import re
-from typing import TYPE_CHECKING, Final, NoReturn
+from collections.abc import Iterable, Iterator, Mapping
+from typing import Final, NoReturn
 
 import pytest
 
@@ -18,15 +17,11 @@ from rke2_acceptance.records.applylog.record import WITHDRAWN_FACT
 from rke2_acceptance.records.applylog.state.attestation_requests import REQUEST_FACT, get_request
 from rke2_acceptance.session.arguments.parsing import parse_required_text, reject_placeholder
 from rke2_acceptance.session.outcomes import NotRunError
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator, Mapping
-
-    from rke2_acceptance.common.findings.attestations import Attestation
-    from rke2_acceptance.procedures.gates import Gate
-    from rke2_acceptance.records.applylog.record import GateRecord
-    from rke2_acceptance.records.applylog.state.log_state import LogState
-    from rke2_acceptance.session.outcomes import GateAttempt
+lazy from rke2_acceptance.common.findings.attestations import Attestation
+lazy from rke2_acceptance.procedures.gates import Gate
+lazy from rke2_acceptance.records.applylog.record import GateRecord
+lazy from rke2_acceptance.records.applylog.state.log_state import LogState
+lazy from rke2_acceptance.session.outcomes import GateAttempt
 
 _NOT_DONE: Final = re.compile(r"\s*not\s+done\b\s*", re.IGNORECASE)
 

@@ -4,8 +4,6 @@ pytest's paths are relative to its root directory, which is wherever the suite i
 node ids keep those paths, because the cache of `--lf` has them.
 """
 
-from __future__ import annotations
-
 import os
 from dataclasses import replace
 from typing import TYPE_CHECKING

@@ -1,9 +1,8 @@
 """The console of a run that consists of health checks."""
 
-from __future__ import annotations
-
 import textwrap
-from typing import TYPE_CHECKING, Final
+from collections.abc import Sequence
+from typing import Final
 
 import pytest
 
@@ -30,11 +29,7 @@ from rke2_acceptance.records.report.left_out import (
 from rke2_acceptance.session.health.settings import LEFT_OUT_CHECKS
 from rke2_acceptance.session.output import run_summary
 from rke2_acceptance.session.output.screen import Screen
-
-if TYPE_CHECKING:
-    from collections.abc import Sequence
-
-    from rke2_acceptance.records.applylog.record import GateRecord
+lazy from rke2_acceptance.records.applylog.record import GateRecord
 
 _STATUSES: Final = ("FAIL", "UNKNOWN", "WARN", "PASS")
 _NAME_WIDTH: Final = max(len(check.name) for check in CHECKS)

@@ -7,12 +7,12 @@ Health runs, rolls and each `RunKind` have pages of their own, which are rendere
 and keep only pytest-html's data.
 """
 
-from __future__ import annotations
-
 import os
 import re
+from collections.abc import Generator
 from datetime import UTC, datetime
-from typing import TYPE_CHECKING, Any, Final
+from pathlib import Path
+from typing import Any, Final
 
 import pytest
 from pytest_metadata.plugin import metadata_key  # type: ignore[import-untyped]
@@ -29,13 +29,8 @@ from rke2_acceptance.session.health.settings import LEFT_OUT_CHECKS
 from rke2_acceptance.session.output import run_summary
 from rke2_acceptance.session.state import CLUSTER, ROLL_REQUEST, RUN
 from rke2_acceptance.session.target import DEFAULT_REPORT, expand_path
-
-if TYPE_CHECKING:
-    from collections.abc import Generator
-    from pathlib import Path
-
-    from rke2_acceptance.session.output.html_rows import ResultRowsPlugin
-    from rke2_acceptance.session.run import Run
+lazy from rke2_acceptance.session.output.html_rows import ResultRowsPlugin
+lazy from rke2_acceptance.session.run import Run
 
 _PYTEST_HTML_DATA: Final = re.compile(
     r'<p class="run-count">[^<]*</p>|<div id="data-container" [^>]*></div>'

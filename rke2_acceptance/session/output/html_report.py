@@ -1,7 +1,6 @@
 """Writes the HTML reports: this run's, the cumulative one, and those of killed runs."""
 
-from __future__ import annotations
-
+from collections.abc import Generator
 from datetime import UTC, datetime
 from typing import TYPE_CHECKING
 
@@ -11,8 +10,6 @@ from rke2_acceptance.session.state import CLUSTER, REPORT_ERRORS, RUN
 from rke2_acceptance.session.target import DEFAULT_REPORT, disable_html_report
 
 if TYPE_CHECKING:
-    from collections.abc import Generator
-
     from rke2_acceptance.session.run import Run
 
 

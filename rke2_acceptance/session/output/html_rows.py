@@ -4,11 +4,10 @@ After a test's teardown, pytest-html builds a row for each stage that it finds i
 gets exactly one row, which belongs to the first stage that went wrong.
 """
 
-from __future__ import annotations
-
 import re
+from collections.abc import Generator, Sequence
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
 import pytest
 from pytest_html import extras
@@ -22,11 +21,7 @@ from rke2_acceptance.records.report.pages.evidence import escape_html
 from rke2_acceptance.records.report.pages.observations import list_expected, list_observed
 from rke2_acceptance.records.report.pages.templating import format_paragraphs
 from rke2_acceptance.session.output import run_summary
-
-if TYPE_CHECKING:
-    from collections.abc import Generator, Sequence
-
-    from rke2_acceptance.records.applylog.record import GateRecord
+lazy from rke2_acceptance.records.applylog.record import GateRecord
 
 _NO_LOG_OUTPUT: Final = ["No log output captured."]
 _RESULT_CELL: Final = re.compile(r'<td class="col-result">(\w+)</td>')

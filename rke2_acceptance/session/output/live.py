@@ -1,15 +1,14 @@
 """The progress line, which shows what the run is waiting for, and the steps of a running drill."""
 
-from __future__ import annotations
-
 import os
 import re
 import shutil
 import time
+from collections.abc import Callable, Iterable, Mapping
 from contextlib import suppress
 from dataclasses import dataclass, field
 from datetime import UTC, datetime
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from rke2_acceptance.common.messages.exhaustion import LostOutput
 from rke2_acceptance.drills.recovery import RECOVERY_LABELS
@@ -18,9 +17,6 @@ from rke2_acceptance.records.applylog.escaping import escape_invisible_and_newli
 from rke2_acceptance.records.applylog.redaction.redact import redact
 from rke2_acceptance.records.report.layout import wrap_text
 from rke2_acceptance.session.arguments.options import Terminal
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable, Mapping
 
 _MIN_PROGRESS_INTERVAL_SECONDS, _MAX_PROGRESS_INTERVAL_SECONDS = 30.0, 240.0
 _SHARE_INTERVAL_SECONDS = 0.1
@@ -164,8 +160,6 @@ def _write(fd: int | None, text: str) -> None:
 
 def _make_printable(text: str) -> str:
     """Return the text redacted and without unprintable characters."""
-    from rke2_acceptance.records.applylog.redaction.redact import redact
-
     return "".join(char for char in redact(text) if char.isprintable())
 
 

@@ -1,11 +1,10 @@
 """Takes secrets out of test ids, which reach every report, pytest's cache and `tmp_path`."""
 
-from __future__ import annotations
-
 import os
 import re
+from collections.abc import Generator
 from dataclasses import replace
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 import pytest
 
@@ -14,9 +13,6 @@ from rke2_acceptance.common.messages.random_words import declare_names
 from rke2_acceptance.session.arguments import invocation
 from rke2_acceptance.session.marks import get_gate
 from rke2_acceptance.session.state import CLUSTER, SUITE_ACTIVE
-
-if TYPE_CHECKING:
-    from collections.abc import Generator
 
 _SECRET_OBJECT: Final = re.compile(r"(?i:\w*secrets?)=[a-z][a-z0-9./-]*")
 """A parameter such as `secret="tls-cert"` names a Kubernetes Secret and is not itself secret."""

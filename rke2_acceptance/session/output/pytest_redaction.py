@@ -5,11 +5,13 @@ console, the JUnit file and pytest's cache are redacted again when they are writ
 secret may have been learned in between.
 """
 
-from __future__ import annotations
-
+import logging
 import sys
+import warnings
+from collections.abc import Generator, Iterator
 from contextlib import contextmanager
-from typing import TYPE_CHECKING, Any
+from typing import Any
+from xml.etree.ElementTree import Element
 
 import pytest
 from _pytest.config import ConftestImportFailure
@@ -24,13 +26,7 @@ from rke2_acceptance.session.marks import get_gate
 from rke2_acceptance.session.output.displayed_paths import get_displayed_path
 from rke2_acceptance.session.output.sanitize import RedactedStream, sanitize_output
 from rke2_acceptance.session.state import CLUSTER, add_early_note
-
-if TYPE_CHECKING:
-    import logging
-    import warnings
-    from collections.abc import Generator, Iterator
-    from xml.etree.ElementTree import Element
-
+lazy from rke2_acceptance.session.checks import error_messages, tracebacks
 
 _PLUGIN_NAME = "rke2-redaction"
 
@@ -65,8 +61,6 @@ class _ImportErrorReport(pytest.CollectReport):  # type: ignore[misc]
     @classmethod
     def replace(cls, report: pytest.CollectReport, config: pytest.Config) -> pytest.CollectReport:
         """Return such a report in place of pytest's, unless that only has a message."""
-        from rke2_acceptance.session.checks import error_messages, tracebacks
-
         call = vars(report).get("call")
         error = call.excinfo.value if call and call.excinfo else None
         if isinstance(error, ConftestImportFailure | pytest.Collector.CollectError):

@@ -1,9 +1,7 @@
 """Computes the result of a run once for the console and the report, even if the log failed."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, replace
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 import pytest
 
@@ -12,11 +10,9 @@ from rke2_acceptance.records.applylog.redaction.redact import REDACTOR, redact
 from rke2_acceptance.records.applylog.state.log_state import LogState
 from rke2_acceptance.records.report import run_summary
 from rke2_acceptance.session.state import RUN, SIGNAL_HANDLER
-
-if TYPE_CHECKING:
-    from rke2_acceptance.records.applylog.record import GateRecord
-    from rke2_acceptance.records.report.cards import Card
-    from rke2_acceptance.session.run import Run
+lazy from rke2_acceptance.records.applylog.record import GateRecord
+lazy from rke2_acceptance.records.report.cards import Card
+lazy from rke2_acceptance.session.run import Run
 
 
 @dataclass(frozen=True, slots=True)

@@ -1,19 +1,14 @@
 """Makes text safe for a terminal or a report: no secrets, no control characters, bounded size."""
 
-from __future__ import annotations
-
 import re
 import threading
-from typing import TYPE_CHECKING, Final
+from typing import Final, TextIO
 
 from rke2_acceptance.records.applylog.escaping import (
     escape_invisible,
     escape_invisible_and_newlines,
 )
 from rke2_acceptance.records.applylog.redaction.redact import REDACTOR
-
-if TYPE_CHECKING:
-    from typing import TextIO
 
 _MAX_TEXT_LENGTH: Final = 256 * 1024
 # pytest colours its output and rewrites its progress line. Code 8 would make text invisible.

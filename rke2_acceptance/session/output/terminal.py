@@ -1,11 +1,10 @@
 """Switches the terminal from pytest's reporter to the suite's screen when gates are run."""
 
-from __future__ import annotations
-
 import sys
+from collections.abc import Generator
 from contextlib import contextmanager
 from io import StringIO
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Final, TextIO
 
 import pytest
 
@@ -24,9 +23,6 @@ from rke2_acceptance.session.state import (
 )
 
 if TYPE_CHECKING:
-    from collections.abc import Generator
-    from typing import TextIO
-
     from rke2_acceptance.session.output.screen import Screen
     from rke2_acceptance.session.run import Run
 

@@ -1,17 +1,11 @@
 """Finds the second half of a procedure: the drill that may undo what an earlier one has left."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
+lazy import pytest
 
 from rke2_acceptance.records.standing.commands import make_command_formatter
 from rke2_acceptance.session.marks import get_gate_or_check
-
-if TYPE_CHECKING:
-    import pytest
-
-    from rke2_acceptance.procedures.gates import Gate
-    from rke2_acceptance.session.run import Run
+lazy from rke2_acceptance.procedures.gates import Gate
+lazy from rke2_acceptance.session.run import Run
 
 
 def list_later_drill_ids(item: pytest.Item, run: Run) -> set[str]:

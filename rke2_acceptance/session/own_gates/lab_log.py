@@ -1,15 +1,11 @@
 """The embedded lab's log of commands, which shows what a user's test has used in a rehearsal."""
 
-from __future__ import annotations
-
 import json
+from collections.abc import Iterator
 from contextlib import contextmanager
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
-if TYPE_CHECKING:
-    from collections.abc import Iterator
-
-    from rke2_acceptance.cluster.inventory.cluster import Cluster
+lazy from rke2_acceptance.cluster.inventory.cluster import Cluster
 
 
 class LabLog:

@@ -5,10 +5,9 @@ user's hosts. It also marks the command in its log, where no `except` in the tes
 A custom check keeps its verdict, and only says what the lab lacks.
 """
 
-from __future__ import annotations
-
 import re
 import sys
+from collections.abc import Generator, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any, Final
@@ -26,8 +25,6 @@ from rke2_acceptance.session.marks import CUSTOM_CHECK, get_gate
 from rke2_acceptance.session.state import RUN
 
 if TYPE_CHECKING:
-    from collections.abc import Generator, Iterator
-
     from rke2_acceptance.procedures.model.gate import Gate
     from rke2_acceptance.session.run import Run
 

@@ -1,14 +1,12 @@
 """Asks the servers whether a restore or a restore drill has ended, which the log may not know."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
-
 from rke2_acceptance.components.nodes.path_lookup import PathLookupClient
 from rke2_acceptance.records.applylog.restore import OPEN_RESTORE, OUTCOME
-
-if TYPE_CHECKING:
-    from rke2_acceptance.session.run_state import RunState
+lazy from rke2_acceptance.operations.restore.attempt import Attempt
+lazy from rke2_acceptance.operations.restore.freeze import has_recovered
+lazy from rke2_acceptance.operations.restore.observation import RestoreObserver
+lazy from rke2_acceptance.operations.restore.takeover import find_outcome
+lazy from rke2_acceptance.session.run_state import RunState
 
 
 def find_open_restore(run: RunState) -> str:
@@ -21,9 +19,6 @@ def find_open_restore(run: RunState) -> str:
     if not restore_id or run.cluster.is_api_only:
         return restore_id
     # Hardly any run gets this far, and these modules are slow to import.
-    from rke2_acceptance.operations.restore.attempt import Attempt
-    from rke2_acceptance.operations.restore.observation import RestoreObserver
-    from rke2_acceptance.operations.restore.takeover import find_outcome
 
     observer = RestoreObserver(run.cluster, PathLookupClient(run.cluster, run.client))
     outcome = find_outcome(restore_id, observer.observe(Attempt()))
@@ -37,9 +32,6 @@ def find_open_restore(run: RunState) -> str:
 def have_servers_recovered(run: RunState) -> bool:
     """Return whether every server is unsealed, runs and votes again after a restore drill."""
     # Hardly any run gets this far, and these modules are slow to import.
-    from rke2_acceptance.operations.restore.attempt import Attempt
-    from rke2_acceptance.operations.restore.freeze import has_recovered
-    from rke2_acceptance.operations.restore.observation import RestoreObserver
 
     observer = RestoreObserver(run.cluster, PathLookupClient(run.cluster, run.client))
     return has_recovered(run.cluster, observer.observe(Attempt()))

@@ -3,13 +3,12 @@
 During an outage each further call costs minutes, so one message covers all that is missing.
 """
 
-from __future__ import annotations
-
 import os
 import re
 import shlex
 import textwrap
-from typing import TYPE_CHECKING, Final
+from pathlib import Path
+from typing import Final
 
 import pytest
 
@@ -35,14 +34,10 @@ from rke2_acceptance.session.restore import target
 from rke2_acceptance.session.restore.request import read_options
 from rke2_acceptance.session.shared_client import get_shared_client
 from rke2_acceptance.session.state import CLUSTER, ERROR_HAS_COMMAND
-
-if TYPE_CHECKING:
-    from pathlib import Path
-
-    from rke2_acceptance.cluster.transport.remote_client import RemoteClient
-    from rke2_acceptance.operations.restore.context import RestoreRequest
-    from rke2_acceptance.operations.restore.state import AttemptRecord, NodeState
-    from rke2_acceptance.session.restore.target import StoredDraft
+lazy from rke2_acceptance.cluster.transport.remote_client import RemoteClient
+lazy from rke2_acceptance.operations.restore.context import RestoreRequest
+lazy from rke2_acceptance.operations.restore.state import AttemptRecord, NodeState
+lazy from rke2_acceptance.session.restore.target import StoredDraft
 
 _WIDTH: Final = 100
 _PLACEHOLDERS: Final = {

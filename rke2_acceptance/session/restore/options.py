@@ -1,7 +1,5 @@
 """The options of a restore. Every pytest run loads this, so it imports almost nothing."""
 
-from __future__ import annotations
-
 from typing import Any, Final
 
 RESTORE_OPTIONS: Final[dict[str, dict[str, Any]]] = {

@@ -1,7 +1,5 @@
 """The steps of a restore. The tests in `tests/restore/` declare their gates."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from rke2_acceptance.procedures.model.gate import Step

@@ -1,11 +1,9 @@
 """Reads the command line of a step of a restore, and refuses it before any host is contacted."""
 
-from __future__ import annotations
-
 import os
 from dataclasses import replace
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
 import pytest
 
@@ -19,9 +17,7 @@ from rke2_acceptance.session.arguments.parsing import clean_option_text, parse_m
 from rke2_acceptance.session.changes.drills import parse_window_seconds
 from rke2_acceptance.session.restore.options import OPTIONS_BY_STEP
 from rke2_acceptance.session.restore.procedure import STEPS
-
-if TYPE_CHECKING:
-    from rke2_acceptance.cluster.inventory.cluster import Cluster
+lazy from rke2_acceptance.cluster.inventory.cluster import Cluster
 
 _STATEMENTS: Final = ("--accept", "--off", "--destroyed", "--replace")
 

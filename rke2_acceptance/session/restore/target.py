@@ -1,14 +1,13 @@
 """Decides how the printed commands of a restore name the cluster and reach its hosts."""
 
-from __future__ import annotations
-
 import os
 import shlex
 from contextlib import suppress
 from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING
+
+lazy import pytest
 
 from rke2_acceptance.cluster.transport.ssh.export import format_ssh_config
 from rke2_acceptance.operations.discovery.draft import Draft, build_draft
@@ -17,11 +16,7 @@ from rke2_acceptance.operations.restore.commands import CommandFormatter
 from rke2_acceptance.operations.restore.sources import list_numbered_paths
 from rke2_acceptance.records.standing.commands import parse_target_options
 from rke2_acceptance.session.state import CLIENT, CLUSTER
-
-if TYPE_CHECKING:
-    import pytest
-
-    from rke2_acceptance.cluster.transport.remote_client import RemoteClient
+lazy from rke2_acceptance.cluster.transport.remote_client import RemoteClient
 
 
 @dataclass(frozen=True, slots=True)

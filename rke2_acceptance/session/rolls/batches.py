@@ -1,11 +1,10 @@
 """`next` in a roll with batches: it chooses an agent that fits, and waits if there is none."""
 
-from __future__ import annotations
-
 import shlex
 import time
+from collections.abc import Sequence
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from rke2_acceptance.cluster.queries.deadline import Deadline
 from rke2_acceptance.cluster.queries.finding_codes import FindingCode
@@ -22,12 +21,8 @@ from rke2_acceptance.session.rolls import steps
 from rke2_acceptance.session.rolls.procedure import STATE_TITLE
 from rke2_acceptance.session.rolls.runner import StepCancelledError
 from rke2_acceptance.session.rolls.waits import WaitDisplay
-
-if TYPE_CHECKING:
-    from collections.abc import Sequence
-
-    from rke2_acceptance.procedures.rolls.state import Roll
-    from rke2_acceptance.session.rolls.runner import RollRunner
+lazy from rke2_acceptance.procedures.rolls.state import Roll
+lazy from rke2_acceptance.session.rolls.runner import RollRunner
 
 _MAX_LISTED: Final = 5
 

@@ -1,11 +1,10 @@
 """Runs one command of a roll: it reads the roll, starts the run, and calls a step or `abandon`."""
 
-from __future__ import annotations
-
+from collections.abc import Iterable, Iterator
 from contextlib import suppress
 from dataclasses import replace
 from datetime import UTC, datetime
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 import pytest
 
@@ -51,13 +50,10 @@ from rke2_acceptance.session.state import (
     RUN,
     SIGNAL_HANDLER,
 )
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator
-
-    from rke2_acceptance.procedures.rolls.state import Roll
-    from rke2_acceptance.session.run import Run
-
+lazy from rke2_acceptance.procedures.rolls.state import Roll
+lazy from rke2_acceptance.session.rolls.plan import format_plan
+lazy from rke2_acceptance.session.rolls.watch import run_watch
+lazy from rke2_acceptance.session.run import Run
 
 _MAX_NAMES: Final = 10
 _MAX_NAME_LENGTH: Final = 80
@@ -176,8 +172,6 @@ def run_command(session: pytest.Session) -> None:
     try:
         accepted = _validate(session)
         if config.option.plan:
-            from rke2_acceptance.session.rolls.plan import format_plan
-
             live.print_results(format_plan(config))
             config.stash[COMMAND_FAILED] = False
             return
@@ -373,7 +367,6 @@ def _run_action(runner: RollRunner, roll: Roll) -> bool:
             return bool(steps.run_after(runner))
         case "abandon":
             return run_abandon(runner)
-    from rke2_acceptance.session.rolls.watch import run_watch
 
     config.hook.rke2_roll_step_starting(config=config, step="watch", roll=roll, node=None)
     return bool(run_watch(runner))

@@ -1,14 +1,13 @@
 """The custom checks of a roll: finds them on this workstation, and repeats them until they pass."""
 
-from __future__ import annotations
-
 import os
 import re
 import shlex
 from collections import Counter
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 import pytest
 
@@ -29,13 +28,9 @@ from rke2_acceptance.session.marks import get_host_name
 from rke2_acceptance.session.outcomes import SkippedError, decide_verdict, format_failure_reason
 from rke2_acceptance.session.rolls.optional_gates import list_absent_nodes
 from rke2_acceptance.session.state import NEXT_NODE, ROLL_REQUEST
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator, Sequence
-
-    from rke2_acceptance.operations.roll_checks.context import RollContext
-    from rke2_acceptance.session.outcomes import GateAttempt
-    from rke2_acceptance.session.run import Run
+lazy from rke2_acceptance.operations.roll_checks.context import RollContext
+lazy from rke2_acceptance.session.outcomes import GateAttempt
+lazy from rke2_acceptance.session.run import Run
 
 _HASHES: Final = "check_files"
 """The key of the files' names and hashes, among the roll's facts and those of a gate."""

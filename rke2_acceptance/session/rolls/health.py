@@ -1,10 +1,9 @@
 """Runs the built-in health checks as a gate of a roll, and decides which failures stop it."""
 
-from __future__ import annotations
-
 import shlex
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from rke2_acceptance.cluster.inventory.health_checks import CHECKS, explain_left_out, find_check
 from rke2_acceptance.cluster.queries.context import WARNINGS, node_cause
@@ -50,12 +49,8 @@ from rke2_acceptance.operations.roll_checks.next_node import list_hosts_to_check
 from rke2_acceptance.procedures.rolls.rules import format_skip_option
 from rke2_acceptance.records.report.findings import split_accept_options
 from rke2_acceptance.records.report.problems import group_by_cause
-
-if TYPE_CHECKING:
-    from collections.abc import Collection, Iterable, Mapping, Sequence
-
-    from rke2_acceptance.operations.roll_checks.context import RollContext
-    from rke2_acceptance.records.report.problems import Problem
+lazy from rke2_acceptance.operations.roll_checks.context import RollContext
+lazy from rke2_acceptance.records.report.problems import Problem
 
 _ALL_CHECKS: Final = tuple(check.id for check in CHECKS)
 _MAX_DETAILS: Final = 4

@@ -1,12 +1,11 @@
 """Decides which nodes a command skips or adds to its roll, and records that ahead of the step."""
 
-from __future__ import annotations
-
 import re
 import shlex
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field, replace
 from functools import partial
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 import pytest
 
@@ -25,16 +24,12 @@ from rke2_acceptance.procedures.rolls.events import EventType, RollKind, RollSet
 from rke2_acceptance.procedures.rolls.rules import describe_skipped, format_skip_option, order_nodes
 from rke2_acceptance.procedures.rolls.state import RELEASE_LABEL
 from rke2_acceptance.session.rolls.procedure import STATE_TITLE
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable, Mapping
-
-    from rke2_acceptance.cluster.inventory.cluster import Cluster, Node
-    from rke2_acceptance.cluster.queries.kube.nodes import RegisteredNode
-    from rke2_acceptance.cluster.queries.requests import Client
-    from rke2_acceptance.procedures.rolls.state import Roll
-    from rke2_acceptance.session.rolls.request import RollRequest
-    from rke2_acceptance.session.rolls.runner import RollRunner
+lazy from rke2_acceptance.cluster.inventory.cluster import Cluster, Node
+lazy from rke2_acceptance.cluster.queries.kube.nodes import RegisteredNode
+lazy from rke2_acceptance.cluster.queries.requests import Client
+lazy from rke2_acceptance.procedures.rolls.state import Roll
+lazy from rke2_acceptance.session.rolls.request import RollRequest
+lazy from rke2_acceptance.session.rolls.runner import RollRunner
 
 _MAX_NAMES: Final = 8
 _MAX_NAME_LENGTH: Final = 253

@@ -1,11 +1,10 @@
 """The network test inside a roll, and the removal of its pods before a node is released."""
 
-from __future__ import annotations
-
+from collections.abc import Callable, Collection
 from contextlib import ExitStack, suppress
 from dataclasses import dataclass, replace
 from operator import not_
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from rke2_acceptance.cluster.queries.findings import (
     Finding,
@@ -24,13 +23,10 @@ from rke2_acceptance.procedures.rolls.state import NodeStatus
 from rke2_acceptance.session.changes.temporary_objects import open_network_sandbox
 from rke2_acceptance.session.leftovers.objects import may_be_running
 from rke2_acceptance.session.rolls.optional_gates import list_absent_nodes
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Collection
-
-    from rke2_acceptance.operations.roll_checks.context import RollContext
-    from rke2_acceptance.session.rolls.request import RollRequest
-    from rke2_acceptance.session.run import Run
+lazy from rke2_acceptance.operations.network.check import check_network
+lazy from rke2_acceptance.operations.roll_checks.context import RollContext
+lazy from rke2_acceptance.session.rolls.request import RollRequest
+lazy from rke2_acceptance.session.run import Run
 
 
 @dataclass
@@ -67,7 +63,6 @@ class RollNetworkTest:
     ) -> list[Finding]:
         """Run the test with new pods, remove them, and return its findings."""
         # Most rolls have no network test, and each of their steps would pay for importing it.
-        from rke2_acceptance.operations.network.check import check_network
 
         run = self.run
         signals = run.drills.signal_handler

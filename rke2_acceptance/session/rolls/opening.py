@@ -1,9 +1,7 @@
 """Finds the roll that a command is about, or refuses the command because it fits none."""
 
-from __future__ import annotations
-
+from collections.abc import Iterable
 from datetime import UTC, datetime
-from typing import TYPE_CHECKING
 
 import pytest
 
@@ -14,12 +12,8 @@ from rke2_acceptance.procedures.rolls.rules import order_nodes
 from rke2_acceptance.procedures.rolls.state import NodeProgress, Roll
 from rke2_acceptance.procedures.rolls.store import create_roll_id
 from rke2_acceptance.records.standing.rolls import format_roll_title
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable
-
-    from rke2_acceptance.cluster.inventory.cluster import Cluster
-    from rke2_acceptance.session.rolls.request import RollRequest
+lazy from rke2_acceptance.cluster.inventory.cluster import Cluster
+lazy from rke2_acceptance.session.rolls.request import RollRequest
 
 _MAX_NAMES, _MAX_NAME_LENGTH = 8, 80
 

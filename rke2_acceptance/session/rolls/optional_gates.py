@@ -1,20 +1,16 @@
 """Turns the optional gates of a roll on and off: the custom checks and the network test."""
 
-from __future__ import annotations
-
 import shlex
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from rke2_acceptance.cluster.queries.findings import Finding, Hint
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.procedures.rolls import rules
 from rke2_acceptance.procedures.rolls.events import RollKind, RollSetting
-
-if TYPE_CHECKING:
-    from rke2_acceptance.cluster.inventory.cluster import Cluster
-    from rke2_acceptance.operations.roll_checks.context import RollContext
-    from rke2_acceptance.procedures.rolls.state import Roll
-    from rke2_acceptance.session.rolls.request import RollRequest
+lazy from rke2_acceptance.cluster.inventory.cluster import Cluster
+lazy from rke2_acceptance.operations.roll_checks.context import RollContext
+lazy from rke2_acceptance.procedures.rolls.state import Roll
+lazy from rke2_acceptance.session.rolls.request import RollRequest
 
 OPTIONAL_SETTINGS: Final = (RollSetting.CHECKS, RollSetting.NETWORK)
 """Each has the name of its option and of its gates."""

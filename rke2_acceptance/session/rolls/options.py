@@ -1,12 +1,9 @@
 """The options and markers of a roll. Every pytest run loads this, so it imports almost nothing."""
 
-from __future__ import annotations
-
 import re
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
-if TYPE_CHECKING:
-    import pytest
+lazy import pytest
 
 COMMANDS: Final = ("upgrade", "maintenance")
 ACTIONS: Final = {

@@ -5,12 +5,11 @@ can still change it. The roll's state, the label and the controller's Job show h
 come, so a new run continues a killed one.
 """
 
-from __future__ import annotations
-
+from collections.abc import Callable, Collection, Container
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from functools import partial
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from rke2_acceptance.cluster.queries.findings import (
     Finding,
@@ -38,18 +37,13 @@ from rke2_acceptance.session.rolls.batches import find_fitting_agent
 from rke2_acceptance.session.rolls.procedure import STATE_TITLE
 from rke2_acceptance.session.rolls.release_authority import PausedError, ReleaseAuthority
 from rke2_acceptance.session.state import SIGNAL_HANDLER
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Collection, Container
-
-    from rke2_acceptance.cluster.inventory.cluster import Cluster
-    from rke2_acceptance.cluster.queries.query import Query
-    from rke2_acceptance.drills.plan import PlanningClient
-    from rke2_acceptance.operations.roll_checks.context import RollCheck, RollContext
-    from rke2_acceptance.operations.roll_checks.upgrade_jobs import ControllerState
-    from rke2_acceptance.procedures.rolls.state import Roll
-    from rke2_acceptance.session.rolls.runner import RollRunner
-
+lazy from rke2_acceptance.cluster.inventory.cluster import Cluster
+lazy from rke2_acceptance.cluster.queries.query import Query
+lazy from rke2_acceptance.drills.plan import PlanningClient
+lazy from rke2_acceptance.operations.roll_checks.context import RollCheck, RollContext
+lazy from rke2_acceptance.operations.roll_checks.upgrade_jobs import ControllerState
+lazy from rke2_acceptance.procedures.rolls.state import Roll
+lazy from rke2_acceptance.session.rolls.runner import RollRunner
 
 _RELEASE_CHECKS: Final[tuple[RollCheck, ...]] = (
     plans.check_one_plan_upgrades_node,

@@ -1,11 +1,11 @@
 """`--plan` for a command of a roll: its requests and changes, without contacting any host."""
 
-from __future__ import annotations
-
+from collections.abc import Collection, Iterable, Iterator
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime
-from typing import TYPE_CHECKING
+
+lazy import pytest
 
 from rke2_acceptance.cluster.queries.context import collect_findings
 from rke2_acceptance.cluster.queries.kube.nodes import Nodes
@@ -33,19 +33,14 @@ from rke2_acceptance.session.commands.dry_run import PlanSection, plan_log_ancho
 from rke2_acceptance.session.rolls import optional_gates, procedure, readiness, steps
 from rke2_acceptance.session.rolls.opening import draft_roll
 from rke2_acceptance.session.state import CLUSTER, ROLL_REQUEST
-
-if TYPE_CHECKING:
-    from collections.abc import Collection, Iterable, Iterator
-
-    import pytest
-
-    from rke2_acceptance.cluster.inventory.cluster import Cluster, Node
-    from rke2_acceptance.cluster.queries.context import Check
-    from rke2_acceptance.cluster.queries.findings import Finding, Findings
-    from rke2_acceptance.drills.plan import PlanEntry
-    from rke2_acceptance.procedures.model.repeatable import DeclaredGate, RepeatableStep
-    from rke2_acceptance.procedures.rolls.state import Roll
-    from rke2_acceptance.session.rolls.request import RollRequest
+lazy from rke2_acceptance.cluster.inventory.cluster import Cluster, Node
+lazy from rke2_acceptance.cluster.queries.context import Check
+lazy from rke2_acceptance.cluster.queries.findings import Finding, Findings
+lazy from rke2_acceptance.drills.plan import PlanEntry
+lazy from rke2_acceptance.procedures.model.repeatable import DeclaredGate, RepeatableStep
+lazy from rke2_acceptance.procedures.rolls.state import Roll
+lazy from rke2_acceptance.session.rolls.request import RollRequest
+lazy from rke2_acceptance.session.rolls.watch import plan_watch
 
 
 def format_plan(config: pytest.Config) -> Iterator[str]:
@@ -155,8 +150,6 @@ class _Planner:
         elif action != "node" or self.request.skips:
             yield from self._plan_node_changes()
         if action == "watch":
-            from rke2_acceptance.session.rolls.watch import plan_watch
-
             plan_watch(self.cluster, self.client, self.rolls[0], authorized=self.is_authorized)
             yield self._flush("follow the roll")
         names = list(self.rolls[0].nodes) if action == "watch" else list(self.rolls[0].nodes)[:1]

@@ -1,9 +1,7 @@
 """The hooks that select a command of a roll. Without one, no gate of a roll is ever imported."""
 
-from __future__ import annotations
-
 import re
-from typing import TYPE_CHECKING
+from collections.abc import Generator
 
 import pytest
 
@@ -14,9 +12,6 @@ from rke2_acceptance.session.arguments.acceptances import accepts_for_drills, re
 from rke2_acceptance.session.own_gates import validation
 from rke2_acceptance.session.rolls import options
 from rke2_acceptance.session.state import ROLL_MODULES, ROLL_REQUEST
-
-if TYPE_CHECKING:
-    from collections.abc import Generator
 
 _HOW_TO_SELECT = f"such as `-m upgrade_before`; see `{COMMAND_NAME} upgrade --help`"
 

@@ -1,7 +1,5 @@
 """The four steps of a roll. The tests in `tests/roll/` declare their gates."""
 
-from __future__ import annotations
-
 from functools import cache
 from importlib import import_module
 from typing import Final

@@ -1,9 +1,7 @@
 """`upgrade check`: runs the read-only gates of `before`, and opens no roll."""
 
-from __future__ import annotations
-
 from dataclasses import replace
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from rke2_acceptance.cluster.queries.query import run_query
 from rke2_acceptance.common.messages.text import format_first_names, sanitize
@@ -14,12 +12,10 @@ from rke2_acceptance.procedures.rolls.rules import list_nodes_in_transition
 from rke2_acceptance.records.standing.rolls import format_roll_title
 from rke2_acceptance.session.health.settings import LEFT_OUT_CHECKS
 from rke2_acceptance.session.rolls import procedure, steps
-
-if TYPE_CHECKING:
-    from rke2_acceptance.cluster.inventory.cluster import Cluster
-    from rke2_acceptance.operations.roll_checks.context import RollContext
-    from rke2_acceptance.procedures.rolls.state import Roll
-    from rke2_acceptance.session.rolls.runner import RollRunner
+lazy from rke2_acceptance.cluster.inventory.cluster import Cluster
+lazy from rke2_acceptance.operations.roll_checks.context import RollContext
+lazy from rke2_acceptance.procedures.rolls.state import Roll
+lazy from rke2_acceptance.session.rolls.runner import RollRunner
 
 # The gates are named, so that one which creates objects or runs a user's code never joins them.
 GENERAL_GATES: Final = frozenset(

@@ -1,12 +1,9 @@
 """Decides whether `watch --authorize` may still release a node, and logs each release."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 from dataclasses import replace
 from datetime import UTC, datetime
 from itertools import takewhile
-from typing import TYPE_CHECKING
 
 from rke2_acceptance.cluster.queries.findings import Finding, Hint
 from rke2_acceptance.common.findings.verdicts import CheckFailedError, InconclusiveError
@@ -21,9 +18,7 @@ from rke2_acceptance.records.applylog.record import LineKind
 from rke2_acceptance.session.arguments.options import Terminal
 from rke2_acceptance.session.changes.drills import count_down
 from rke2_acceptance.session.rolls import steps
-
-if TYPE_CHECKING:
-    from rke2_acceptance.session.rolls.runner import RollRunner
+lazy from rke2_acceptance.session.rolls.runner import RollRunner
 
 
 class PausedError(CheckFailedError):

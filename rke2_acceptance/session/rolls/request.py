@@ -1,13 +1,12 @@
 """Reads what the command line asks of a roll, and refuses it before any host is contacted."""
 
-from __future__ import annotations
-
 import re
 import shlex
 import sys
+from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
 import pytest
 
@@ -28,11 +27,7 @@ from rke2_acceptance.session.rolls.options import (
     list_actions_of_option,
     list_given_options,
 )
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator, Mapping
-
-    from rke2_acceptance.cluster.inventory.cluster import Cluster
+lazy from rke2_acceptance.cluster.inventory.cluster import Cluster
 
 _PARTIAL_SELECTIONS: Final = {
     "keyword": "-k",

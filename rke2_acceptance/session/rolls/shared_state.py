@@ -3,9 +3,8 @@
 A step holds no lock while it waits, so a killed step leaves nothing to release.
 """
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, Any, Final
+from collections.abc import Callable, Mapping
+from typing import Any, Final
 
 from rke2_acceptance.cluster.queries.findings import Finding, Hint
 from rke2_acceptance.cluster.queries.polling import poll_until
@@ -19,15 +18,10 @@ from rke2_acceptance.procedures.rolls.store import (
 )
 from rke2_acceptance.records.applylog.redaction.redact import REDACTOR
 from rke2_acceptance.session.outcomes import summarize_error
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Mapping
-
-    from rke2_acceptance.procedures.rolls.events import RollEvent
-    from rke2_acceptance.procedures.rolls.state import Roll
-    from rke2_acceptance.procedures.rolls.store import RollStore
-    from rke2_acceptance.session.output.live import LiveLine
-
+lazy from rke2_acceptance.procedures.rolls.events import RollEvent
+lazy from rke2_acceptance.procedures.rolls.state import Roll
+lazy from rke2_acceptance.procedures.rolls.store import RollStore
+lazy from rke2_acceptance.session.output.live import LiveLine
 
 # Each attempt that fails means that another run has succeeded, so this is above any batch's size.
 _MAX_WRITE_ATTEMPTS: Final = 200

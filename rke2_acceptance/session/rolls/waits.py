@@ -1,10 +1,10 @@
 """The waits of a roll, which say what they wait for and last while something advances."""
 
-from __future__ import annotations
-
 import time
+from collections.abc import Callable
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Final, Self
+from types import TracebackType
+from typing import Final, Self
 
 from rke2_acceptance.cluster.inventory.limits import format_timeout
 from rke2_acceptance.cluster.queries.findings import FindingsMessage, split_into_findings
@@ -16,15 +16,9 @@ from rke2_acceptance.records.applylog.escaping import to_single_line
 from rke2_acceptance.records.applylog.findings import format_finding_headline
 from rke2_acceptance.records.applylog.redaction.redact import redact
 from rke2_acceptance.records.report import layout
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-    from types import TracebackType
-
-    from rke2_acceptance.cluster.queries.deadline import Clock
-    from rke2_acceptance.cluster.queries.polling import Sleep
-    from rke2_acceptance.session.run import Run
-
+lazy from rke2_acceptance.cluster.queries.deadline import Clock
+lazy from rke2_acceptance.cluster.queries.polling import Sleep
+lazy from rke2_acceptance.session.run import Run
 
 _FIRST_REMINDER_SECONDS: Final = 30.0
 _LONGEST_REMINDER_SECONDS: Final = 240.0

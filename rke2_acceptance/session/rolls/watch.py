@@ -1,12 +1,11 @@
 """Follows a whole roll and decides the gates of each node, and paces it with `--authorize`."""
 
-from __future__ import annotations
-
 import time
+from collections.abc import Callable
 from contextlib import ExitStack, suppress
 from dataclasses import replace
 from functools import partial
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
 from rke2_acceptance.cluster.inventory.parts import Part
 from rke2_acceptance.cluster.queries.deadline import Deadline
@@ -33,16 +32,12 @@ from rke2_acceptance.session.rolls import procedure, steps
 from rke2_acceptance.session.rolls.pacer import Pacer, plan_pacing
 from rke2_acceptance.session.rolls.runner import StepCancelledError
 from rke2_acceptance.session.rolls.waits import WaitDisplay
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    from rke2_acceptance.cluster.inventory.cluster import Cluster
-    from rke2_acceptance.drills.plan import PlanningClient
-    from rke2_acceptance.operations.roll_checks.context import RollContext
-    from rke2_acceptance.procedures.rolls.state import Roll
-    from rke2_acceptance.records.applylog.record import GateRecord
-    from rke2_acceptance.session.rolls.runner import RollRunner
+lazy from rke2_acceptance.cluster.inventory.cluster import Cluster
+lazy from rke2_acceptance.drills.plan import PlanningClient
+lazy from rke2_acceptance.operations.roll_checks.context import RollContext
+lazy from rke2_acceptance.procedures.rolls.state import Roll
+lazy from rke2_acceptance.records.applylog.record import GateRecord
+lazy from rke2_acceptance.session.rolls.runner import RollRunner
 
 _ORDER_TITLE: Final = "Servers went one at a time, and before any agent"
 _MAX_LISTED_NODES: Final = 5

@@ -1,10 +1,9 @@
 """Tests of `poll_until` with a fake clock that advances only during sleeps and samples."""
 
-from __future__ import annotations
-
+from collections.abc import Iterator
 from dataclasses import dataclass, field
 from itertools import chain, repeat
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import pytest
 from hypothesis import given
@@ -13,9 +12,6 @@ from hypothesis import strategies as st
 from rke2_acceptance.cluster.queries.deadline import Deadline
 from rke2_acceptance.cluster.queries.polling import poll_until
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
 
 
 @dataclass

@@ -1,7 +1,5 @@
 """A cluster of SSH servers on loopback: a bastion and two servers behind it."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field, replace
 from ipaddress import IPv4Address
 from pathlib import Path

@@ -1,12 +1,10 @@
 """SSH servers whose behaviour and faults a test controls."""
 
-from __future__ import annotations
-
 import asyncio
 import re
 from collections import deque
+from collections.abc import Callable
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING
 
 import asyncssh
 
@@ -16,9 +14,6 @@ from rke2_acceptance.cluster.queries.preamble import (
     SUDO_CHECK,
 )
 from selftests.cluster.transport.loop import BACKGROUND
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
 
 FOREVER = 3600
 USER = "ubuntu"

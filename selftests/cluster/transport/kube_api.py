@@ -1,7 +1,5 @@
 """A test site with both admin credentials and a fake Kubernetes API at the VIP."""
 
-from __future__ import annotations
-
 import asyncio
 import base64
 import contextlib

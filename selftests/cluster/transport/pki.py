@@ -1,7 +1,5 @@
 """A cluster's certificate authority, server certificates and an admin kubeconfig."""
 
-from __future__ import annotations
-
 import base64
 import ssl
 import tempfile

@@ -1,7 +1,5 @@
 """SSH servers that really run their commands, each in its own home directory."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from dataclasses import dataclass

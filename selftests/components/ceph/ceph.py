@@ -1,18 +1,14 @@
 """A fake Kubernetes API with a CSI driver and an RBD pool, with optional faults."""
 
-from __future__ import annotations
-
 import json
 from dataclasses import dataclass, field, replace
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from rke2_acceptance.cluster.queries.requests import CommandResult, HostCommand
 from selftests.components.world import AT, wetopi
 from selftests.drills.sandbox.fake_api import FakeApi
-
-if TYPE_CHECKING:
-    from rke2_acceptance.cluster.inventory.cluster import Cluster
+lazy from rke2_acceptance.cluster.inventory.cluster import Cluster
 
 VOLUMES = "/api/v1/persistentvolumes"
 DRIVERS = "/api/v1/namespaces/kube-system/pods"

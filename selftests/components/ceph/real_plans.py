@@ -3,14 +3,13 @@
 `python -m machines plans --record` rewrites `plans/`, and `make machines-full` compares with it.
 """
 
-from __future__ import annotations
-
 import json
 import re
+from collections.abc import Callable
 from dataclasses import dataclass, replace
 from datetime import UTC, datetime
 from pathlib import Path
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from machines import tofu, tofu_builtin
 from rke2_acceptance.cluster.queries.findings import combine_findings
@@ -19,10 +18,6 @@ from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.components.ceph.new_nic import check_plan_adds_one_nic, summarize_tofu_plan
 from rke2_acceptance.components.ceph.tofu_plan import TofuPlans
 from selftests.components.world import wetopi
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
 
 PLANS_DIRECTORY: Final = Path(__file__).parent / "plans"
 PRODUCTION: Final = "/infrastructure/tofu/proxmox/environments/prod"

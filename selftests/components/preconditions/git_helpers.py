@@ -1,21 +1,15 @@
 """Helpers that create real Git repositories and run the checks of phase 0 on them."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 from dataclasses import dataclass, field, replace
-from typing import TYPE_CHECKING
+from pathlib import Path
 
 from rke2_acceptance.cluster.queries.requests import HostCommand, NoResponse
 from rke2_acceptance.cluster.transport import workstation
 from rke2_acceptance.cluster.transport.errors import TransportError
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from selftests.components.world import AT, wetopi
-
-if TYPE_CHECKING:
-    from pathlib import Path
-
 
 _MAX_OUTPUT_BYTES = 1 << 20
 _GIT_IDENTITY = {

@@ -5,8 +5,6 @@ peer that serves its old database after the reset began is a violation, because 
 second cluster.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from dataclasses import dataclass
 from typing import NamedTuple

@@ -183,7 +183,10 @@ def redactor(monkeypatch):
     redactor = Redactor()
     monkeypatch.setattr(secret_registry, "_listeners", {redactor.add_secret})
     monkeypatch.setattr(secret_registry, "_password_listeners", {redactor.add_password})
-    monkeypatch.setattr("rke2_acceptance.records.applylog.redaction.redact.REDACTOR", redactor)
+    for module in ("environment_secrets", "redact"):
+        monkeypatch.setattr(
+            f"rke2_acceptance.records.applylog.redaction.{module}.REDACTOR", redactor
+        )
     parse_config_file.cache_clear()
     register_registry_passwords.cache_clear()
     return redactor

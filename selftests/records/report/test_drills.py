@@ -1,7 +1,5 @@
 """A drill in the reports and on the console."""
 
-from __future__ import annotations
-
 import base64
 import re
 from typing import TYPE_CHECKING

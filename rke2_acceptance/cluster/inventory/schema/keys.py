@@ -4,11 +4,9 @@ The reader and the JSON Schema are both derived from `INVENTORY`. Run `make docs
 The rules that involve several keys are in the `validation` module.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass, fields, replace
 from enum import Enum, auto
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
 from rke2_acceptance.cluster.inventory import values
 from rke2_acceptance.cluster.inventory.access import Rke2Paths
@@ -25,9 +23,7 @@ from rke2_acceptance.cluster.inventory.parts import (
 )
 from rke2_acceptance.cluster.inventory.values import Scalar
 from rke2_acceptance.common.messages.text import sanitize
-
-if TYPE_CHECKING:
-    from rke2_acceptance.cluster.inventory.document import YamlValue
+lazy from rke2_acceptance.cluster.inventory.document import YamlValue
 
 MAX_INTEGER_LIMIT: Final = 1024**3
 MAX_PARALLEL_COMMANDS: Final = 8

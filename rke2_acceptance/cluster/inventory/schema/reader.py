@@ -4,12 +4,11 @@ A key whose value is invalid, or that was misspelled, is still present but has t
 rules in the `validation` module skip such keys, so one mistake causes one error.
 """
 
-from __future__ import annotations
-
 import re
+from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import yaml
 
@@ -22,9 +21,6 @@ from rke2_acceptance.cluster.inventory.document import (
 )
 from rke2_acceptance.cluster.inventory.schema.keys import ListOf, MapOf, Required, Table, ValueType
 from rke2_acceptance.common.messages.text import find_similar
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
 
 MAX_COLLECTED_ERRORS = 500
 

@@ -1,17 +1,12 @@
 """Measures the clock skew between a host and the workstation."""
 
-from __future__ import annotations
-
 import re
 from dataclasses import dataclass
-from typing import TYPE_CHECKING
 
 from rke2_acceptance.cluster.queries.requests import CommandResult, HostCommand
 from rke2_acceptance.cluster.queries.results import ParseError, parse_stdout, require_success
-
-if TYPE_CHECKING:
-    from rke2_acceptance.cluster.inventory.cluster import Cluster
-    from rke2_acceptance.cluster.queries.requests import Result
+lazy from rke2_acceptance.cluster.inventory.cluster import Cluster
+lazy from rke2_acceptance.cluster.queries.requests import Result
 
 CLOCK_COMMAND = "date -u +%s.%N"
 """The command whose output `parse_skew` parses."""

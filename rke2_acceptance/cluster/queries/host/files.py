@@ -1,12 +1,9 @@
 """Queries of the owner, mode and content of files. Missing and unreadable files are distinct."""
 
-from __future__ import annotations
-
 import re
 import shlex
 import sys
 from dataclasses import dataclass
-from typing import TYPE_CHECKING
 
 from rke2_acceptance.cluster.queries.findings import Finding
 from rke2_acceptance.cluster.queries.requests import HostCommand
@@ -19,10 +16,8 @@ from rke2_acceptance.cluster.queries.results import (
     stderr_reason,
 )
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
-
-if TYPE_CHECKING:
-    from rke2_acceptance.cluster.inventory.cluster import Cluster
-    from rke2_acceptance.cluster.queries.requests import CommandResult, Result
+lazy from rke2_acceptance.cluster.inventory.cluster import Cluster
+lazy from rke2_acceptance.cluster.queries.requests import CommandResult, Result
 
 _OCTAL_MODE_PATTERN = re.compile(r"[0-7]{1,4}")
 # Each implementation of a tool has its own message, but all include the system's text or number.

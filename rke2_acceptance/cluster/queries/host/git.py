@@ -1,7 +1,5 @@
 """Git commands and parsers for their output."""
 
-from __future__ import annotations
-
 import re
 
 from rke2_acceptance.cluster.queries.host.files import quote_path

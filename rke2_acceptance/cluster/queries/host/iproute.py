@@ -4,8 +4,6 @@ The `parse_` functions raise `ParseError`. The `find_` functions serve a diagnos
 what cannot be parsed, and return only names that are safe in an advised command.
 """
 
-from __future__ import annotations
-
 import re
 from contextlib import suppress
 from ipaddress import IPv4Address, IPv4Interface, IPv4Network, IPv6Address, IPv6Network

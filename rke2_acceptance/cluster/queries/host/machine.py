@@ -1,10 +1,7 @@
 """Queries of the identity of a node's machine and of the etcd remnants on it."""
 
-from __future__ import annotations
-
 import re
 from dataclasses import dataclass
-from typing import TYPE_CHECKING
 
 from rke2_acceptance.cluster.queries.query import Observer, Query, query
 from rke2_acceptance.cluster.queries.requests import HostCommand
@@ -14,9 +11,7 @@ from rke2_acceptance.cluster.queries.results import (
     require_executed,
     require_success,
 )
-
-if TYPE_CHECKING:
-    from rke2_acceptance.cluster.inventory.cluster import Cluster, Node
+lazy from rke2_acceptance.cluster.inventory.cluster import Cluster, Node
 
 SERVER_DB_DIR = "/var/lib/rancher/rke2/server/db"
 BOOT_ID_PATH = "/proc/sys/kernel/random/boot_id"

@@ -1,8 +1,6 @@
 """Helpers for querying several hosts, so that one unusable result does not hide the others."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
+from collections.abc import Callable
 
 from rke2_acceptance.cluster.queries.findings import Diagnose, Finding
 from rke2_acceptance.cluster.queries.requests import SEE_EVIDENCE, only_reads
@@ -14,11 +12,7 @@ from rke2_acceptance.cluster.queries.results import (
     value_or_unknown,
 )
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    from rke2_acceptance.cluster.queries.requests import CommandResult, Result
+lazy from rke2_acceptance.cluster.queries.requests import CommandResult, Result
 
 
 def parse_or_unknown[T](result: Result, parse: Callable[[str], T]) -> T | Unknown:

@@ -1,11 +1,8 @@
 """The directory in which the suite keeps what all operators of a cluster share."""
 
-from __future__ import annotations
+from typing import Final
 
-from typing import TYPE_CHECKING, Final
-
-if TYPE_CHECKING:
-    from rke2_acceptance.cluster.inventory.cluster import Cluster
+lazy from rke2_acceptance.cluster.inventory.cluster import Cluster
 
 _BASTION_STATE_DIR: Final = "~/.rke2-acceptance"
 _NODE_STATE_DIR: Final = "/var/lib/rke2-acceptance"

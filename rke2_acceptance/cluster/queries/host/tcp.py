@@ -1,18 +1,14 @@
 """Tests from a host whether TCP ports accept connections, and classifies the outcomes."""
 
-from __future__ import annotations
-
 import re
+from collections.abc import Sequence
 from enum import StrEnum
 from functools import partial
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from rke2_acceptance.cluster.queries.query import Observer, Query, query
 from rke2_acceptance.cluster.queries.requests import HostCommand
 from rke2_acceptance.cluster.queries.results import ParseError, parse_stdout, require_success
-
-if TYPE_CHECKING:
-    from collections.abc import Sequence
 
 
 class TcpResult(StrEnum):

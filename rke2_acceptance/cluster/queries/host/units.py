@@ -3,8 +3,6 @@
 They use `systemctl show`, which exits 0 for any state, because `is-active` can be misleading.
 """
 
-from __future__ import annotations
-
 import re
 from dataclasses import dataclass, replace
 from datetime import UTC, datetime

@@ -1,7 +1,5 @@
 """The models of ConfigMaps and Secrets."""
 
-from __future__ import annotations
-
 from base64 import b64decode
 from typing import Any, ClassVar
 

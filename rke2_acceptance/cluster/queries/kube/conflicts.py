@@ -4,17 +4,13 @@ Pods are never compared with each other, because that takes quadratic time. Inst
 leaves marks on the topology domains of its node, and avoids the domains that have certain marks.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
-from typing import TYPE_CHECKING, NamedTuple
+from collections.abc import Iterable
+from typing import NamedTuple
 
-if TYPE_CHECKING:
-    from collections.abc import Iterable
-
-    from rke2_acceptance.cluster.queries.kube.node_masks import NodeMask, NodeMasks
-    from rke2_acceptance.cluster.queries.kube.pod_model import AntiAffinity
-    from rke2_acceptance.cluster.queries.kube.pods import PodSummary
+lazy from rke2_acceptance.cluster.queries.kube.node_masks import NodeMask, NodeMasks
+lazy from rke2_acceptance.cluster.queries.kube.pod_model import AntiAffinity
+lazy from rke2_acceptance.cluster.queries.kube.pods import PodSummary
 
 
 class _Mark(NamedTuple):

@@ -1,7 +1,5 @@
 """The models of the custom resources of RKE2, its upgrade controller, Cilium and Longhorn."""
 
-from __future__ import annotations
-
 import re
 from typing import ClassVar, Final
 

@@ -1,9 +1,8 @@
 """Queries of Kubernetes warning events."""
 
-from __future__ import annotations
-
 import re
-from typing import TYPE_CHECKING, Final
+from datetime import datetime
+from typing import Final
 
 import msgspec
 
@@ -17,11 +16,7 @@ from rke2_acceptance.cluster.queries.kube.model import (
 )
 from rke2_acceptance.cluster.queries.query import Observer, Query, query
 from rke2_acceptance.cluster.queries.results import REASONS_WITH_OUTPUT
-
-if TYPE_CHECKING:
-    from datetime import datetime
-
-    from rke2_acceptance.cluster.queries.requests import KubeGet
+lazy from rke2_acceptance.cluster.queries.requests import KubeGet
 
 _SANDBOX_PREAMBLE: Final = re.compile(r'\A.*? network for sandbox \\?"\w+\\?": ')
 _PROBE_RESULT: Final = re.compile(

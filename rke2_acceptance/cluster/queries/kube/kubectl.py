@@ -1,21 +1,15 @@
 """Runs `kubectl get -o json` on a server, and reads JSON that no model describes."""
 
-from __future__ import annotations
-
 import re
-from typing import TYPE_CHECKING, Final
+from collections.abc import Callable
+from typing import Final
 
 from rke2_acceptance.cluster.queries import json_models
 from rke2_acceptance.cluster.queries.commands import KUBECTL
 from rke2_acceptance.cluster.queries.json_models import JsonModel, JsonObject, as_json
 from rke2_acceptance.cluster.queries.requests import CommandResult, HostCommand, Result
 from rke2_acceptance.cluster.queries.results import ParseError, parse_stdout, require_success
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    from rke2_acceptance.cluster.inventory.cluster import Cluster
-
+lazy from rke2_acceptance.cluster.inventory.cluster import Cluster
 
 _KLOG_PATTERN: Final = re.compile(
     r"(?P<level>[IWEF])\d{4} \d\d:\d\d:\d\d\.\d+ +\d+ [\w./-]+\.go:\d+\] (?P<text>.*)"

@@ -3,10 +3,9 @@
 The `get_…` functions decode a list once for all checks. What they return must not be changed.
 """
 
-from __future__ import annotations
-
+from collections.abc import Callable, Iterator
 from dataclasses import replace
-from typing import TYPE_CHECKING, Any, Final, cast
+from typing import Any, Final, cast
 from urllib.parse import quote
 
 from rke2_acceptance.cluster.queries.findings import Diagnose, Finding
@@ -21,15 +20,11 @@ from rke2_acceptance.cluster.queries.ownership import is_network_test_namespace
 from rke2_acceptance.cluster.queries.requests import HttpResponse, KubeGet
 from rke2_acceptance.cluster.queries.results import ParseError
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator
-
-    from rke2_acceptance.cluster.inventory.cluster import Cluster
-    from rke2_acceptance.cluster.queries.context import Context
-    from rke2_acceptance.cluster.queries.kube.model import ListMetadata, Struct
-    from rke2_acceptance.cluster.queries.prefetch import BatchClient
-    from rke2_acceptance.cluster.queries.requests import Client, Result
+lazy from rke2_acceptance.cluster.inventory.cluster import Cluster
+lazy from rke2_acceptance.cluster.queries.context import Context
+lazy from rke2_acceptance.cluster.queries.kube.model import ListMetadata, Struct
+lazy from rke2_acceptance.cluster.queries.prefetch import BatchClient
+lazy from rke2_acceptance.cluster.queries.requests import Client, Result
 
 PAGE_SIZE: Final = 500
 """The number of objects per page, which is kubectl's default chunk size."""

@@ -8,23 +8,19 @@ raises `ParseError`.
 fails its `validate`. `decode` is lenient, for checks that read every object of any cluster.
 """
 
-from __future__ import annotations
-
 import re
 import shlex
+from collections.abc import Mapping
 from datetime import UTC, datetime
 from functools import lru_cache
 from operator import attrgetter
-from typing import TYPE_CHECKING, Annotated, Any, ClassVar, Final, Literal, cast
+from typing import Annotated, Any, ClassVar, Final, Literal, cast
 
 import msgspec
 from msgspec import Meta, field
 
 from rke2_acceptance.cluster.queries.json_models import JsonModel
 from rke2_acceptance.cluster.queries.results import ParseError, require_unique
-
-if TYPE_CHECKING:
-    from collections.abc import Mapping
 
 LONG_AGO: Final = datetime(1970, 1, 1, tzinfo=UTC)
 """Stands for a missing timestamp, so that a missing one never excuses a bad state."""

@@ -1,16 +1,11 @@
 """Helpers for objects that are named as `namespace/name`."""
 
-from __future__ import annotations
-
 import shlex
-from typing import TYPE_CHECKING
 
 from rke2_acceptance.cluster.queries.kube.model import Object, decode_page
 from rke2_acceptance.cluster.queries.kube.objects import parse_response
 from rke2_acceptance.common.messages.text import sanitize
-
-if TYPE_CHECKING:
-    from rke2_acceptance.cluster.queries.requests import Result
+lazy from rke2_acceptance.cluster.queries.requests import Result
 
 
 def read_list[ObjectT: Object](result: Result, kind: type[ObjectT]) -> dict[str, ObjectT]:

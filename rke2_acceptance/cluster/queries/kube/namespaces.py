@@ -1,9 +1,8 @@
 """The models of namespaces and their quotas, and the queries of namespaces."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, ClassVar, Final
+from datetime import datetime
+from typing import ClassVar, Final
 
 from msgspec import field
 
@@ -21,9 +20,6 @@ from rke2_acceptance.cluster.queries.kube.model import (
 from rke2_acceptance.cluster.queries.ownership import MANAGED_BY_LABEL, RUN_LABEL_KEY
 from rke2_acceptance.cluster.queries.query import Observer, Query, query
 from rke2_acceptance.cluster.queries.requests import KubeGet
-
-if TYPE_CHECKING:
-    from datetime import datetime
 
 PLATFORM_NAMESPACES: Final = frozenset(
     {

@@ -1,7 +1,5 @@
 """The model of the network policies that apply to a whole cluster, for all network plugins."""
 
-from __future__ import annotations
-
 from typing import Any, Final
 
 from msgspec import field

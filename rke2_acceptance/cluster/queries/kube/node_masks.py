@@ -1,14 +1,9 @@
 """Sets of nodes as bit masks, so that a filter can be applied to all nodes in one operation."""
 
-from __future__ import annotations
-
 from collections import defaultdict
-from typing import TYPE_CHECKING
+from collections.abc import Iterable, Iterator, Mapping
 
-if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator, Mapping
-
-    from rke2_acceptance.cluster.queries.kube.nodes import RegisteredNode
+lazy from rke2_acceptance.cluster.queries.kube.nodes import RegisteredNode
 
 type NodeMask = int
 """A set of nodes, in which the cluster's first node is the lowest bit."""

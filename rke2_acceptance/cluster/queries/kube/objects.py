@@ -1,9 +1,8 @@
 """Helpers for Kubernetes API requests through the VIP (from phase E on) and their responses."""
 
-from __future__ import annotations
-
+from collections.abc import Callable
 from contextlib import suppress
-from typing import TYPE_CHECKING, Any, Final, Literal
+from typing import Any, Final, Literal
 from urllib.parse import quote
 
 from rke2_acceptance.cluster.queries.findings import Diagnose, Finding, Fix, Hint
@@ -22,13 +21,8 @@ from rke2_acceptance.cluster.queries.requests import (
 from rke2_acceptance.cluster.queries.results import ParseError, excerpt
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.common.messages.text import sanitize
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    from rke2_acceptance.cluster.inventory.cluster import Cluster
-    from rke2_acceptance.cluster.queries.query import Query
-
+lazy from rke2_acceptance.cluster.inventory.cluster import Cluster
+lazy from rke2_acceptance.cluster.queries.query import Query
 
 FORBIDDEN_CAUSE: Final = "the API returned HTTP 403"
 """The cause that the findings of all refused requests share."""

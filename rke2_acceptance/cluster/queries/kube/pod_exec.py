@@ -1,7 +1,5 @@
 """Helpers for running a command in a pod and reading its output as text."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 from rke2_acceptance.cluster.queries.findings import Diagnose, Finding

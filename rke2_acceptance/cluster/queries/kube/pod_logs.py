@@ -1,13 +1,11 @@
 """Queries of container logs since a given time, sent through the VIP."""
 
-from __future__ import annotations
-
 import re
+from collections.abc import Iterable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from datetime import datetime
 from functools import partial
-from typing import TYPE_CHECKING
 from urllib.parse import quote
 
 from rke2_acceptance.cluster.queries.findings import Diagnose, Finding
@@ -17,11 +15,7 @@ from rke2_acceptance.cluster.queries.query import Observer, Query, query
 from rke2_acceptance.cluster.queries.requests import HttpResponse, KubeGet, Result
 from rke2_acceptance.cluster.queries.results import ParseError, excerpt
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable, Sequence
-
-    from rke2_acceptance.cluster.queries.kube.pods import Pod
+lazy from rke2_acceptance.cluster.queries.kube.pods import Pod
 
 _TIMESTAMPED_LINE_PATTERN = re.compile(
     r"(\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(?:\.\d{1,9})?(?:Z|[+-]\d\d:\d\d)) (.*)"

@@ -1,8 +1,7 @@
 """The model of a Pod, and the rules for where it can run. `pod.py` has the views of it."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, ClassVar, Final
+from collections.abc import Collection, Mapping
+from typing import ClassVar, Final
 
 from msgspec import field
 
@@ -18,12 +17,8 @@ from rke2_acceptance.cluster.queries.kube.model import (
     require_fields,
 )
 from rke2_acceptance.cluster.queries.results import REASONS_WITH_OUTPUT, ParseError
-
-if TYPE_CHECKING:
-    from collections.abc import Collection, Mapping
-
-    from rke2_acceptance.cluster.inventory.cluster import Taint
-    from rke2_acceptance.cluster.queries.kube.nodes import RegisteredNode
+lazy from rke2_acceptance.cluster.inventory.cluster import Taint
+lazy from rke2_acceptance.cluster.queries.kube.nodes import RegisteredNode
 
 FINISHED_PHASES: Final = frozenset({"Succeeded", "Failed"})
 """The phases of a pod that will never run again."""

@@ -1,20 +1,15 @@
 """Lists pods with kubectl on a server, as one tab-separated row of selected fields for each."""
 
-from __future__ import annotations
-
 import json
 import re
-from typing import TYPE_CHECKING, Any, Final
+from collections.abc import Sequence
+from typing import Any, Final
 
 from rke2_acceptance.cluster.queries import json_models
 from rke2_acceptance.cluster.queries.commands import KUBECTL
 from rke2_acceptance.cluster.queries.requests import HostCommand
 from rke2_acceptance.cluster.queries.results import ParseError
-
-if TYPE_CHECKING:
-    from collections.abc import Sequence
-
-    from rke2_acceptance.cluster.inventory.cluster import Cluster
+lazy from rke2_acceptance.cluster.inventory.cluster import Cluster
 
 # Only these fields leave the node, because environment variables and annotations may be secret.
 _STRING_FIELDS: Final = (

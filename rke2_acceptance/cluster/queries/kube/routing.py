@@ -1,7 +1,5 @@
 """The models of Ingresses and of the Gateway API, which route outside traffic to Services."""
 
-from __future__ import annotations
-
 from typing import ClassVar, Final
 
 from rke2_acceptance.cluster.queries.kube.model import Object, Reference, Status, Struct

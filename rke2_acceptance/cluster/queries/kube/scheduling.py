@@ -5,14 +5,13 @@ of volumes, host ports, required anti-affinity and requests. It has no preemptio
 between pods and no topology spread constraints.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from enum import Enum
 from itertools import groupby
 from operator import attrgetter
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 import msgspec
 
@@ -20,14 +19,10 @@ from rke2_acceptance.cluster.queries.kube.conflicts import Conflicts, Neighbours
 from rke2_acceptance.cluster.queries.kube.model import parse_quantity
 from rke2_acceptance.cluster.queries.kube.node_masks import NodeMask, NodeMasks
 from rke2_acceptance.common.messages.text import sanitize
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
-
-    from rke2_acceptance.cluster.queries.kube.nodes import RegisteredNode
-    from rke2_acceptance.cluster.queries.kube.pod_model import NodeSelector, SchedulingRules
-    from rke2_acceptance.cluster.queries.kube.pods import PodSummary
-    from rke2_acceptance.cluster.queries.kube.storage import PersistentVolume
+lazy from rke2_acceptance.cluster.queries.kube.nodes import RegisteredNode
+lazy from rke2_acceptance.cluster.queries.kube.pod_model import NodeSelector, SchedulingRules
+lazy from rke2_acceptance.cluster.queries.kube.pods import PodSummary
+lazy from rke2_acceptance.cluster.queries.kube.storage import PersistentVolume
 
 _MAX_TEXT_LENGTH: Final = 500
 # Sums of fractional cores are not exact, and a pod that fills a node exactly still fits.

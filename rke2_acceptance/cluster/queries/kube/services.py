@@ -1,7 +1,5 @@
 """The models of Services and EndpointSlices, and of the API server's webhooks and APIServices."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import ClassVar, Final
 

@@ -1,8 +1,8 @@
 """The models and queries of workloads, Jobs, autoscalers and PodDisruptionBudgets."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, ClassVar, Final
+from collections.abc import Mapping
+from datetime import datetime
+from typing import ClassVar, Final
 
 from msgspec import field
 
@@ -18,10 +18,6 @@ from rke2_acceptance.cluster.queries.kube.model import (
 )
 from rke2_acceptance.cluster.queries.kube.pod_model import PodSpec
 from rke2_acceptance.cluster.queries.query import Observer, Query, query
-
-if TYPE_CHECKING:
-    from collections.abc import Mapping
-    from datetime import datetime
 
 HELM_JOB_PREFIX: Final = "helm-install-"
 _HELM_CHART_LABEL: Final = "helmcharts.helm.cattle.io/chart"

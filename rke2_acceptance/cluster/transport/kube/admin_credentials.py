@@ -1,10 +1,9 @@
 """Reads the credentials for the Kubernetes API from the cluster's hosts, into memory only."""
 
-from __future__ import annotations
-
+import ssl
 import threading
+from collections.abc import Callable
 from contextlib import suppress
-from typing import TYPE_CHECKING
 
 from rke2_acceptance.cluster.inventory.parts import Part
 from rke2_acceptance.cluster.queries.findings import Diagnose, Finding, Hint
@@ -21,14 +20,9 @@ from rke2_acceptance.cluster.transport.errors import (
 )
 from rke2_acceptance.cluster.transport.kube import bastion_kubeconfig, kubeconfig
 from rke2_acceptance.cluster.transport.routes import list_credential_hosts
-
-if TYPE_CHECKING:
-    import ssl
-    from collections.abc import Callable
-
-    from rke2_acceptance.cluster.queries.requests import CommandResult
-    from rke2_acceptance.cluster.transport.kube.kubeconfig import AdminCertificate
-    from rke2_acceptance.cluster.transport.ssh.bastion import BastionTransport
+lazy from rke2_acceptance.cluster.queries.requests import CommandResult
+lazy from rke2_acceptance.cluster.transport.kube.kubeconfig import AdminCertificate
+lazy from rke2_acceptance.cluster.transport.ssh.bastion import BastionTransport
 
 
 class CachedCredential:

@@ -1,14 +1,14 @@
 """Sends Kubernetes API requests through SSH tunnels, and merges the pages of lists."""
 
-from __future__ import annotations
-
 import json
 import re
+import ssl
 import threading
 import time
+from collections.abc import Callable, Iterator
 from contextlib import contextmanager, nullcontext, suppress
 from http import HTTPStatus
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
 from rke2_acceptance.cluster.inventory.parts import Part
 from rke2_acceptance.cluster.queries.deadline import Deadline, Stopwatch
@@ -48,15 +48,11 @@ from rke2_acceptance.cluster.transport.kube.admin_credentials import (
 from rke2_acceptance.cluster.transport.kube.http_client import HttpReply, KubeHttpClient
 from rke2_acceptance.common.findings.causes import Cause
 from rke2_acceptance.common.workstation.installation import COMMAND
-
-if TYPE_CHECKING:
-    import ssl
-    from collections.abc import Callable, Iterator
-
-    from rke2_acceptance.cluster.inventory.access import Endpoint
-    from rke2_acceptance.cluster.inventory.cluster import Cluster
-    from rke2_acceptance.cluster.queries.requests import KubeRequest, Result
-    from rke2_acceptance.cluster.transport.ssh.bastion import BastionTransport
+lazy from rke2_acceptance.cluster.inventory.access import Endpoint
+lazy from rke2_acceptance.cluster.inventory.cluster import Cluster
+lazy from rke2_acceptance.cluster.queries.requests import KubeRequest, Result
+lazy from rke2_acceptance.cluster.transport.kube import websocket_exec
+lazy from rke2_acceptance.cluster.transport.ssh.bastion import BastionTransport
 
 SLIM_LIST_SIZE_FACTOR: Final = 64
 """A slim list may be this many times the read cap: 1 GiB, or about 60,000 pods."""
@@ -346,7 +342,6 @@ class KubeTransport:
         deadline, max_bytes = Deadline(request.limit), self._cluster.limits.read_cap_bytes
         if isinstance(request, KubeExec):
             # The WebSocket library is imported only when the first exec needs it.
-            from rke2_acceptance.cluster.transport.kube import websocket_exec  # noqa: PLC0415
 
             with client.acquire_connection(deadline, max_bytes) as connection:
                 execution = websocket_exec.exec_in_pod(

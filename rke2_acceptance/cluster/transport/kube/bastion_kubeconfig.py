@@ -1,20 +1,16 @@
 """Reads the admin kubeconfig that the inventory names on the admin host, into memory only."""
 
-from __future__ import annotations
-
 import re
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from rke2_acceptance.cluster.inventory.parts import Part
 from rke2_acceptance.cluster.queries.findings import Diagnose, Fix
 from rke2_acceptance.cluster.queries.requests import HostCommand
 from rke2_acceptance.cluster.transport.errors import TransportError, to_printable_line
 from rke2_acceptance.cluster.transport.kube.kubeconfig import AdminCertificate
-
-if TYPE_CHECKING:
-    from rke2_acceptance.cluster.inventory.cluster import Cluster
-    from rke2_acceptance.cluster.queries.requests import CommandResult
+lazy from rke2_acceptance.cluster.inventory.cluster import Cluster
+lazy from rke2_acceptance.cluster.queries.requests import CommandResult
 
 KUBECONFIG_INVENTORY_KEY: Final = "kubeconfig"
 """The key under the inventory's `operations:` that gives the kubeconfig's path."""

@@ -1,12 +1,10 @@
 """Explains why the server of the user's kubeconfig gave no answer, to someone with only kubectl."""
 
-from __future__ import annotations
-
 import re
 import shlex
 from contextlib import suppress
 from dataclasses import replace
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from rke2_acceptance.cluster.inventory.access import Rke2Paths
 from rke2_acceptance.cluster.queries.findings import Finding, Fix
@@ -30,12 +28,10 @@ from rke2_acceptance.cluster.transport.kube.direct_http_client import (
 from rke2_acceptance.cluster.transport.kube.direct_stream import ConnectError
 from rke2_acceptance.cluster.transport.kube.reply_origin import is_relayed, summarize_reply
 from rke2_acceptance.cluster.transport.kube.urls import parse_url
-
-if TYPE_CHECKING:
-    from rke2_acceptance.cluster.queries.requests import KubeRequest
-    from rke2_acceptance.cluster.transport.kube.http_client import HttpReply
-    from rke2_acceptance.cluster.transport.kube.user_credentials import Credential
-    from rke2_acceptance.cluster.transport.kube.user_kubeconfig import UserKubeconfig
+lazy from rke2_acceptance.cluster.queries.requests import KubeRequest
+lazy from rke2_acceptance.cluster.transport.kube.http_client import HttpReply
+lazy from rke2_acceptance.cluster.transport.kube.user_credentials import Credential
+lazy from rke2_acceptance.cluster.transport.kube.user_kubeconfig import UserKubeconfig
 
 _API_PORT: Final = 6443
 _SUPERVISOR_PORT: Final = 9345

@@ -1,9 +1,6 @@
 """Sends reads from this machine to the server of the user's kubeconfig."""
 
-from __future__ import annotations
-
 import threading
-from typing import TYPE_CHECKING
 
 from rke2_acceptance.cluster.queries.deadline import Stopwatch
 from rke2_acceptance.cluster.queries.findings import Finding
@@ -27,14 +24,12 @@ from rke2_acceptance.cluster.transport.kube.direct_http_client import (
     NotForwardedError,
     UnusableReplyError,
 )
-
-if TYPE_CHECKING:
-    from rke2_acceptance.cluster.inventory.cluster import Cluster
-    from rke2_acceptance.cluster.queries.requests import KubeRequest, Result
-    from rke2_acceptance.cluster.transport.kube.http_client import KubeHttpClient
-    from rke2_acceptance.cluster.transport.kube.user_credentials import Credential
-    from rke2_acceptance.cluster.transport.kube.user_kubeconfig import UserKubeconfig
-    from rke2_acceptance.cluster.transport.ssh.bastion import BastionTransport
+lazy from rke2_acceptance.cluster.inventory.cluster import Cluster
+lazy from rke2_acceptance.cluster.queries.requests import KubeRequest, Result
+lazy from rke2_acceptance.cluster.transport.kube.http_client import KubeHttpClient
+lazy from rke2_acceptance.cluster.transport.kube.user_credentials import Credential
+lazy from rke2_acceptance.cluster.transport.kube.user_kubeconfig import UserKubeconfig
+lazy from rke2_acceptance.cluster.transport.ssh.bastion import BastionTransport
 
 
 class DirectKubeTransport(KubeTransport):

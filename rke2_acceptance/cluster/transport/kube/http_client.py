@@ -4,18 +4,20 @@ Each request is sent exactly once, over a stream that the caller's forwarder ope
 retries or redirects.
 """
 
-from __future__ import annotations
-
 import gzip
 import http.client
+import io
 import re
+import socket
+import ssl
 import threading
 import zlib
+from collections.abc import Iterator
 from contextlib import contextmanager
 from functools import cache
 from http import HTTPStatus
 from importlib.metadata import version
-from typing import TYPE_CHECKING, Final, NamedTuple, Protocol, cast
+from typing import Final, NamedTuple, Protocol, cast
 from urllib.parse import quote
 
 from rke2_acceptance.cluster.inventory.access import Endpoint
@@ -31,16 +33,9 @@ from rke2_acceptance.cluster.transport.errors import (
     to_printable_line,
 )
 from rke2_acceptance.cluster.transport.kube.tls_connection import TlsConnection
-
-if TYPE_CHECKING:
-    import io
-    import socket
-    import ssl
-    from collections.abc import Iterator
-
-    from rke2_acceptance.cluster.queries.deadline import Deadline
-    from rke2_acceptance.cluster.queries.requests import Headers, KubeChange
-    from rke2_acceptance.cluster.transport.kube.tls_connection import Stream
+lazy from rke2_acceptance.cluster.queries.deadline import Deadline
+lazy from rke2_acceptance.cluster.queries.requests import Headers, KubeChange
+lazy from rke2_acceptance.cluster.transport.kube.tls_connection import Stream
 
 MAX_HEALTH_BODY_BYTES: Final = 1024 * 1024
 """The maximum size of the response to a health check."""

@@ -1,17 +1,13 @@
 """Tells the replies of Kubernetes from those of a proxy, a load balancer or Rancher."""
 
-from __future__ import annotations
-
 import html
 import json
 import re
 from http import HTTPStatus
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
 from rke2_acceptance.cluster.transport.errors import to_printable_line
-
-if TYPE_CHECKING:
-    from rke2_acceptance.cluster.transport.kube.http_client import HttpReply
+lazy from rke2_acceptance.cluster.transport.kube.http_client import HttpReply
 
 _MAX_ERROR_BYTES: Final = 64 * 1024
 _REFUSALS: Final = frozenset({HTTPStatus.UNAUTHORIZED, HTTPStatus.FORBIDDEN})

@@ -1,12 +1,13 @@
 """TLS over an SSH tunnel or a socket, with the socket interface of HTTP libraries."""
 
-from __future__ import annotations
-
 import io
 import ssl
+from collections.abc import Callable
 from contextlib import suppress
 from functools import partial
-from typing import TYPE_CHECKING, Protocol
+from typing import Protocol
+
+lazy from _typeshed import WriteableBuffer
 
 from rke2_acceptance.cluster.inventory.limits import format_timeout
 from rke2_acceptance.cluster.transport.errors import (
@@ -19,14 +20,8 @@ from rke2_acceptance.cluster.transport.errors import (
     UntrustedCertificateError,
     to_printable_line,
 )
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    from _typeshed import WriteableBuffer
-
-    from rke2_acceptance.cluster.queries.deadline import Deadline
-    from rke2_acceptance.cluster.transport.ssh.channel import ParentConnection
+lazy from rke2_acceptance.cluster.queries.deadline import Deadline
+lazy from rke2_acceptance.cluster.transport.ssh.channel import ParentConnection
 
 _READ_CHUNK_BYTES = 64 * 1024
 

@@ -1,15 +1,10 @@
 """Creates the TLS context for a kubeconfig's CA and client certificate, without using the disk."""
 
-from __future__ import annotations
-
 import os
 import ssl
 import threading
+from collections.abc import Iterator
 from contextlib import contextmanager, suppress
-from typing import TYPE_CHECKING
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
 
 
 def create_tls_context(

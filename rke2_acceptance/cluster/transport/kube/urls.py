@@ -1,7 +1,5 @@
 """Parses the URLs of a server and a proxy, and chooses the proxy as kubectl does."""
 
-from __future__ import annotations
-
 import base64
 import os
 import re

@@ -1,24 +1,19 @@
 """Keeps the credential of the user's kubeconfig, and renews it once for all threads."""
 
-from __future__ import annotations
-
+import ssl
+import subprocess
 import threading
+from collections.abc import Callable
 from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime, timedelta
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from rke2_acceptance.cluster.queries.findings import Diagnose, Fix
 from rke2_acceptance.cluster.transport.errors import TransportError
 from rke2_acceptance.cluster.transport.kube.exec_plugin import ExecPlugin, PluginError, kill_plugin
 from rke2_acceptance.cluster.transport.kube.kubeconfig_fields import KubeconfigError
 from rke2_acceptance.cluster.transport.kube.tls_context import create_tls_context
-
-if TYPE_CHECKING:
-    import ssl
-    import subprocess
-    from collections.abc import Callable
-
-    from rke2_acceptance.cluster.transport.kube.kubeconfig_files import Section
+lazy from rke2_acceptance.cluster.transport.kube.kubeconfig_files import Section
 
 _TOKEN_FILE_LIFETIME: Final = timedelta(minutes=1)
 """How long the content of a `tokenFile` is used before it is read again, as in kubectl."""

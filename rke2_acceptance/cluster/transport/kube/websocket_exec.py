@@ -4,12 +4,10 @@ Stdout, stderr and the status arrive as bytes on separate channels. A missing st
 is never treated as an exit code.
 """
 
-from __future__ import annotations
-
 import json
 import logging
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Any, Final, cast
+from typing import Any, Final, cast
 from urllib.parse import quote, urlencode
 
 from websocket import (
@@ -29,10 +27,8 @@ from rke2_acceptance.cluster.transport.errors import (
     TransportError,
     to_printable_line,
 )
-
-if TYPE_CHECKING:
-    from rke2_acceptance.cluster.queries.requests import KubeExec
-    from rke2_acceptance.cluster.transport.kube.tls_connection import TlsConnection
+lazy from rke2_acceptance.cluster.queries.requests import KubeExec
+lazy from rke2_acceptance.cluster.transport.kube.tls_connection import TlsConnection
 
 EXEC_SUBPROTOCOLS: Final = ("v5.channel.k8s.io", "v4.channel.k8s.io")
 _STDOUT_CHANNEL, _STDERR_CHANNEL, _STATUS_CHANNEL = b"\1", b"\2", b"\3"

@@ -1,13 +1,12 @@
 """Reaches the cluster's hosts over SSH, with one connection to each host on the way."""
 
-from __future__ import annotations
-
 import contextlib
 import re
 import threading
 import time
-from concurrent.futures import ThreadPoolExecutor
-from typing import TYPE_CHECKING, Final
+from collections.abc import Callable, Iterable, Iterator
+from concurrent.futures import Future, ThreadPoolExecutor
+from typing import Final
 
 from rke2_acceptance.cluster.queries.deadline import Deadline
 from rke2_acceptance.cluster.queries.finding_codes import FindingCode
@@ -23,20 +22,14 @@ from rke2_acceptance.cluster.transport.ssh.dialer import Dialer
 from rke2_acceptance.cluster.transport.ssh.relay import HostRelay, LocalAddressError
 from rke2_acceptance.cluster.transport.ssh.route_table import RouteTable
 from rke2_acceptance.cluster.transport.ssh.runner import HostRunner
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable, Iterator
-    from concurrent.futures import Future
-
-    from rke2_acceptance.cluster.inventory.access import Login
-    from rke2_acceptance.cluster.inventory.cluster import Cluster
-    from rke2_acceptance.cluster.queries.requests import CommandResult
-    from rke2_acceptance.cluster.transport.ssh.channel import Channel
-    from rke2_acceptance.cluster.transport.ssh.connection import SshConnection
-    from rke2_acceptance.cluster.transport.ssh.connector import HostConnector
-    from rke2_acceptance.cluster.transport.ssh.peer import Peer
-    from rke2_acceptance.cluster.transport.ssh.sudo import SudoPassword
-
+lazy from rke2_acceptance.cluster.inventory.access import Login
+lazy from rke2_acceptance.cluster.inventory.cluster import Cluster
+lazy from rke2_acceptance.cluster.queries.requests import CommandResult
+lazy from rke2_acceptance.cluster.transport.ssh.channel import Channel
+lazy from rke2_acceptance.cluster.transport.ssh.connection import SshConnection
+lazy from rke2_acceptance.cluster.transport.ssh.connector import HostConnector
+lazy from rke2_acceptance.cluster.transport.ssh.peer import Peer
+lazy from rke2_acceptance.cluster.transport.ssh.sudo import SudoPassword
 
 _MAX_ORIGINS: Final = 5
 """The most hosts that are tried as the origin of one tunnel."""

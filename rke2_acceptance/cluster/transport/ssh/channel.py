@@ -4,11 +4,10 @@ paramiko reports exit status -1 for a command killed by a signal, a channel clos
 and a lost connection. This channel records the messages that distinguish them.
 """
 
-from __future__ import annotations
-
 import contextlib
 import signal
 import threading
+from collections.abc import Callable
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any, Final, Protocol
 
@@ -31,14 +30,10 @@ from rke2_acceptance.cluster.transport.errors import (
     format_command,
     to_printable_line,
 )
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    from rke2_acceptance.cluster.queries.deadline import Deadline
-    from rke2_acceptance.cluster.queries.findings import Finding
-    from rke2_acceptance.cluster.queries.requests import HostCommand
-    from rke2_acceptance.cluster.transport.ssh.peer import Peer
+lazy from rke2_acceptance.cluster.queries.deadline import Deadline
+lazy from rke2_acceptance.cluster.queries.findings import Finding
+lazy from rke2_acceptance.cluster.queries.requests import HostCommand
+lazy from rke2_acceptance.cluster.transport.ssh.peer import Peer
 
 WINDOW_AND_PACKET_BYTES = (2 * 1024 * 1024, 32 * 1024)
 """The SSH window size and the maximum packet size that the peer may use."""

@@ -4,8 +4,6 @@ Only OpenSSH reads its configuration exactly as the operator's `ssh` does, with 
 `Match`. It prints some settings with `~` and `%` tokens, which are expanded here.
 """
 
-from __future__ import annotations
-
 import hashlib
 import os
 import pwd
@@ -15,11 +13,12 @@ import socket
 import subprocess
 import threading
 from collections import deque
+from collections.abc import Callable, Iterable, Mapping
 from contextlib import suppress
 from dataclasses import replace
 from functools import cached_property
 from pathlib import Path
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from rke2_acceptance.cluster.queries.findings import Diagnose, Fix
 from rke2_acceptance.cluster.transport.errors import TransportError, to_printable_line
@@ -29,9 +28,6 @@ from rke2_acceptance.cluster.transport.ssh.config_files import (
     require_visible_settings,
 )
 from rke2_acceptance.cluster.transport.ssh.peer import KeySettings, Peer
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable, Mapping
 
 type Options = dict[str, list[str]]
 """The values that `ssh -G` prints, by the lower-case name of the option."""

@@ -1,20 +1,16 @@
 """Reads the files of an SSH configuration, for what `ssh -G` does not report."""
 
-from __future__ import annotations
-
 import glob
 import re
 import shlex
+from collections.abc import Iterable, Iterator
 from contextlib import suppress
 from fnmatch import fnmatch
 from pathlib import Path
-from typing import TYPE_CHECKING, Final, NamedTuple
+from typing import Final, NamedTuple
 
 from rke2_acceptance.cluster.queries.findings import Fix
 from rke2_acceptance.cluster.transport.errors import TransportError
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator
 
 _MAX_INCLUDE_DEPTH: Final = 8
 _SETTING: Final = re.compile(r"[ \t]*(\w+)[ \t=]+([^#]*)")

@@ -5,12 +5,12 @@ pinned by a selftest. paramiko's public calls wait for up to an hour, and its si
 last error mixes up the failures of channels that are opened concurrently.
 """
 
-from __future__ import annotations
-
 import logging
+import socket
 import threading
 import time
 from collections import deque
+from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING, Any, ClassVar
 
 import paramiko
@@ -41,13 +41,8 @@ from rke2_acceptance.cluster.transport.ssh.channel import (
     Channel,
     build_ssh_message,
 )
-
-if TYPE_CHECKING:
-    import socket
-    from collections.abc import Callable, Sequence
-
-    from rke2_acceptance.cluster.queries.findings import Finding
-    from rke2_acceptance.cluster.transport.ssh.peer import Peer
+lazy from rke2_acceptance.cluster.queries.findings import Finding
+lazy from rke2_acceptance.cluster.transport.ssh.peer import Peer
 
 SEND_ERRORS = (EOFError, OSError, paramiko.SSHException)
 """The exceptions that paramiko raises when it cannot send."""

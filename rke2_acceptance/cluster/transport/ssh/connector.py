@@ -1,12 +1,10 @@
 """Manages one host's connection: connects on first use, caches failures, reconnects once."""
 
-from __future__ import annotations
-
 import contextlib
 import threading
 import time
+from collections.abc import Callable
 from concurrent.futures import Future, wait
-from typing import TYPE_CHECKING
 
 from rke2_acceptance.cluster.queries.finding_codes import FindingCode
 from rke2_acceptance.cluster.transport.errors import (
@@ -17,13 +15,9 @@ from rke2_acceptance.cluster.transport.errors import (
     build_error_finding,
     to_printable_line,
 )
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    from rke2_acceptance.cluster.queries.deadline import Deadline
-    from rke2_acceptance.cluster.transport.ssh.connection import SshConnection
-    from rke2_acceptance.cluster.transport.ssh.peer import Peer
+lazy from rke2_acceptance.cluster.queries.deadline import Deadline
+lazy from rke2_acceptance.cluster.transport.ssh.connection import SshConnection
+lazy from rke2_acceptance.cluster.transport.ssh.peer import Peer
 
 _MAX_ATTEMPTS = 2
 _NEVER = float("-inf")

@@ -1,7 +1,5 @@
 """Finds and reads the SSH keys to log in with: the inventory's, an alias's, or the agent's."""
 
-from __future__ import annotations
-
 import base64
 import getpass
 import io
@@ -10,6 +8,7 @@ import re
 import shlex
 import socket
 import threading
+from collections.abc import Callable, Hashable, Iterator, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -42,11 +41,7 @@ from rke2_acceptance.cluster.queries.findings import Diagnose, Fix
 from rke2_acceptance.cluster.transport.errors import AuthenticationError, TransportError
 from rke2_acceptance.cluster.transport.ssh.known_hosts import format_fingerprint
 from rke2_acceptance.common.workstation import small_file
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Hashable, Iterator, Sequence
-
-    from rke2_acceptance.cluster.transport.ssh.peer import Peer
+lazy from rke2_acceptance.cluster.transport.ssh.peer import Peer
 
 _KEY_CLASSES: tuple[tuple[type, type[paramiko.PKey]], ...] = (
     (ed25519.Ed25519PrivateKey, paramiko.Ed25519Key),

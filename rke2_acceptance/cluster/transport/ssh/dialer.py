@@ -1,13 +1,12 @@
 """Opens, verifies and authenticates one SSH connection, directly or through a proxy or a hop."""
 
-from __future__ import annotations
-
 import socket
 import threading
 import time
-from contextlib import contextmanager, nullcontext
+from collections.abc import Iterator, Sequence
+from contextlib import AbstractContextManager, contextmanager, nullcontext
 from functools import cache
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 import paramiko
 
@@ -25,15 +24,11 @@ from rke2_acceptance.cluster.transport.errors import (
 )
 from rke2_acceptance.cluster.transport.ssh.connection import SEND_ERRORS, SshConnection
 from rke2_acceptance.cluster.transport.ssh.known_hosts import KnownHosts, verify_host_key
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator, Sequence
-    from contextlib import AbstractContextManager
-
-    from rke2_acceptance.cluster.transport.ssh.channel import Channel
-    from rke2_acceptance.cluster.transport.ssh.connector import HostConnector
-    from rke2_acceptance.cluster.transport.ssh.credentials import Identity, SshCredentials
-    from rke2_acceptance.cluster.transport.ssh.peer import Peer
+lazy from rke2_acceptance.cluster.transport.ssh.channel import Channel
+lazy from rke2_acceptance.cluster.transport.ssh.connector import HostConnector
+lazy from rke2_acceptance.cluster.transport.ssh.credentials import Identity, SshCredentials
+lazy from rke2_acceptance.cluster.transport.ssh.peer import Peer
+lazy from rke2_acceptance.cluster.transport.ssh.proxy import ProxySocket
 
 _NO_RETRY_MESSAGE = "not retried, because that could lock the account"
 
@@ -217,8 +212,6 @@ class Dialer:
         with self._lock:
             self.connections += 1
         if command := connector.peer.proxy_command:
-            from rke2_acceptance.cluster.transport.ssh.proxy import ProxySocket  # noqa: PLC0415
-
             return ProxySocket(command)
         return _open_socket(connector.peer, deadline)
 

@@ -1,19 +1,14 @@
 """Describes the suite's own routes as a configuration for OpenSSH."""
 
-from __future__ import annotations
-
+from collections.abc import Iterable, Iterator
 from contextlib import suppress
 from pathlib import Path
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from rke2_acceptance.cluster.transport.errors import TransportError
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator
-
-    from rke2_acceptance.cluster.transport.ssh.bastion import BastionTransport
-    from rke2_acceptance.cluster.transport.ssh.connector import HostConnector
-    from rke2_acceptance.cluster.transport.ssh.peer import Peer
+lazy from rke2_acceptance.cluster.transport.ssh.bastion import BastionTransport
+lazy from rke2_acceptance.cluster.transport.ssh.connector import HostConnector
+lazy from rke2_acceptance.cluster.transport.ssh.peer import Peer
 
 # The path of a socket has at most 104 bytes, of which OpenSSH's own suffixes take about 60.
 _MAX_SOCKET_DIRECTORY_LENGTH: Final = 38

@@ -3,8 +3,6 @@
 paramiko's own parser drops the lines that it does not understand, including `@revoked`.
 """
 
-from __future__ import annotations
-
 import fnmatch
 import hashlib
 import hmac
@@ -16,7 +14,8 @@ from base64 import b64decode, b64encode
 from contextlib import suppress
 from functools import cache
 from itertools import count
-from typing import TYPE_CHECKING, NamedTuple
+from pathlib import Path
+from typing import NamedTuple
 
 from cryptography.exceptions import InvalidSignature, UnsupportedAlgorithm
 from cryptography.hazmat.primitives.serialization import (
@@ -26,18 +25,13 @@ from cryptography.hazmat.primitives.serialization import (
     SSHCertificateType,
     load_ssh_public_identity,
 )
+lazy import paramiko
 
 from rke2_acceptance.cluster.queries.finding_codes import FindingCode
 from rke2_acceptance.cluster.queries.findings import Diagnose, Fix
 from rke2_acceptance.cluster.transport.errors import AuthenticationError
 from rke2_acceptance.common.workstation import small_file
-
-if TYPE_CHECKING:
-    from pathlib import Path
-
-    import paramiko
-
-    from rke2_acceptance.cluster.transport.ssh.peer import Peer
+lazy from rke2_acceptance.cluster.transport.ssh.peer import Peer
 
 _MAX_FILE_BYTES = 16 * small_file.MIB
 _KEYGEN_TIMEOUT_SECONDS = 10

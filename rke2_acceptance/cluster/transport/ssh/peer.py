@@ -1,15 +1,11 @@
 """The SSH server at the other end of a connection, and the settings for logging in to it."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Final
+from pathlib import Path
+from typing import Final
 
 from rke2_acceptance.cluster.queries.finding_codes import FindingCode
 from rke2_acceptance.cluster.queries.findings import Diagnose, Finding
-
-if TYPE_CHECKING:
-    from pathlib import Path
 
 _SSH_OPTIONS: Final = {
     "address": "HostName",

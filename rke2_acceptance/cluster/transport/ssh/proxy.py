@@ -3,8 +3,6 @@
 paramiko's own class for this does not notice when the command dies. A socket pair does.
 """
 
-from __future__ import annotations
-
 import os
 import signal
 import socket

@@ -7,14 +7,13 @@ A stream occupies one of sshd's ten sessions per connection for as long as it is
 therefore have SSH connections of their own, where they cannot keep commands waiting.
 """
 
-from __future__ import annotations
-
 import contextlib
 import re
 import shlex
 import threading
+from collections.abc import Callable
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Final, NoReturn
+from typing import Final, NoReturn
 
 from rke2_acceptance.cluster.inventory.limits import format_timeout
 from rke2_acceptance.cluster.queries.deadline import Deadline
@@ -35,13 +34,9 @@ from rke2_acceptance.cluster.transport.errors import (
     build_error_finding,
     to_printable_line,
 )
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    from rke2_acceptance.cluster.transport.ssh.channel import Channel
-    from rke2_acceptance.cluster.transport.ssh.connection import SshConnection
-    from rke2_acceptance.cluster.transport.ssh.connector import HostConnector
+lazy from rke2_acceptance.cluster.transport.ssh.channel import Channel
+lazy from rke2_acceptance.cluster.transport.ssh.connection import SshConnection
+lazy from rke2_acceptance.cluster.transport.ssh.connector import HostConnector
 
 _STREAMS_PER_CONNECTION: Final = 9
 _MAX_CONNECTIONS_PER_HOST: Final = 8

@@ -1,10 +1,9 @@
 """Turns each host's login into a chain of connectors, with one connector for each hop."""
 
-from __future__ import annotations
-
+from collections.abc import Callable, Hashable
 from dataclasses import replace
 from pathlib import Path
-from typing import TYPE_CHECKING, Final, NamedTuple
+from typing import Final, NamedTuple
 
 from rke2_acceptance.cluster.inventory.parts import Part
 from rke2_acceptance.cluster.transport.errors import TransportError
@@ -12,13 +11,9 @@ from rke2_acceptance.cluster.transport.routes import list_logins
 from rke2_acceptance.cluster.transport.ssh.config import SshConfig, get_local_account
 from rke2_acceptance.cluster.transport.ssh.connector import HostConnector
 from rke2_acceptance.cluster.transport.ssh.peer import KeySettings, Peer
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Hashable
-
-    from rke2_acceptance.cluster.inventory.access import Login
-    from rke2_acceptance.cluster.inventory.cluster import Cluster
-    from rke2_acceptance.cluster.transport.ssh.dialer import Dialer
+lazy from rke2_acceptance.cluster.inventory.access import Login
+lazy from rke2_acceptance.cluster.inventory.cluster import Cluster
+lazy from rke2_acceptance.cluster.transport.ssh.dialer import Dialer
 
 _FIRST_GUESS_SECONDS: Final = 2.0
 """How long a discovered node may take to accept a connection before another route is tried."""

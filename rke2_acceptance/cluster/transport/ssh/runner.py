@@ -5,16 +5,15 @@ command is sent until the host has shown the node's machine ID, which needs no s
 the CA needs sudo, and is put in front of the first commands so that it costs no round trip.
 """
 
-from __future__ import annotations
-
 import contextlib
 import re
 import threading
 import time
+from collections.abc import Callable
 from concurrent.futures import Future
 from dataclasses import replace
 from functools import partial
-from typing import TYPE_CHECKING, Final, NoReturn, Protocol
+from typing import Final, NoReturn, Protocol
 
 from rke2_acceptance.cluster.queries.deadline import Deadline
 from rke2_acceptance.cluster.queries.finding_codes import FindingCode
@@ -42,15 +41,11 @@ from rke2_acceptance.cluster.transport.ssh.sudo import (
     uses_sudo,
 )
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    from rke2_acceptance.cluster.inventory.cluster import Cluster, Node
-    from rke2_acceptance.cluster.queries.requests import CommandResult
-    from rke2_acceptance.cluster.transport.ssh.connection import SshConnection
-    from rke2_acceptance.cluster.transport.ssh.connector import HostConnector
-    from rke2_acceptance.cluster.transport.ssh.route_table import Route
+lazy from rke2_acceptance.cluster.inventory.cluster import Cluster, Node
+lazy from rke2_acceptance.cluster.queries.requests import CommandResult
+lazy from rke2_acceptance.cluster.transport.ssh.connection import SshConnection
+lazy from rke2_acceptance.cluster.transport.ssh.connector import HostConnector
+lazy from rke2_acceptance.cluster.transport.ssh.route_table import Route
 
 MACHINE_ID_COMMAND: Final = "cat /etc/machine-id"
 _CA_PATH: Final = "/var/lib/rancher/rke2/agent/server-ca.crt"

@@ -12,13 +12,12 @@ used to find out whether a host needs the password, and a host that refuses it i
 After a wrong password, sudo prompts again and gets no answer, which may count as a second failure.
 """
 
-from __future__ import annotations
-
 import contextlib
 import secrets
 import shlex
 import threading
-from typing import TYPE_CHECKING, Final, NoReturn
+from collections.abc import Callable, Iterable, Sequence
+from typing import Final, NoReturn
 
 from rke2_acceptance.cluster.inventory.limits import format_timeout
 from rke2_acceptance.cluster.queries.deadline import Deadline, Stopwatch
@@ -30,13 +29,9 @@ from rke2_acceptance.cluster.queries.results import is_sudo_password_required, r
 from rke2_acceptance.cluster.transport.errors import TransportError, do_nothing, to_printable_line
 from rke2_acceptance.cluster.transport.ssh.channel import CommandExecution
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable, Sequence
-
-    from rke2_acceptance.cluster.inventory.cluster import Cluster, Node
-    from rke2_acceptance.cluster.transport.ssh.channel import Channel
-    from rke2_acceptance.cluster.transport.ssh.connection import SshConnection
+lazy from rke2_acceptance.cluster.inventory.cluster import Cluster, Node
+lazy from rke2_acceptance.cluster.transport.ssh.channel import Channel
+lazy from rke2_acceptance.cluster.transport.ssh.connection import SshConnection
 
 _MAX_PROBE_BYTES: Final = 4096
 _FAILURE_DELAY_SECONDS: Final = 10.0

@@ -1,21 +1,16 @@
 """Checks that the Secrets which a StorageClass names exist (F2.pre and F2.class)."""
 
-from __future__ import annotations
-
 import re
+from collections.abc import Iterator, Mapping, Sequence
 from enum import Enum, auto
-from typing import TYPE_CHECKING, Final, NamedTuple
+from typing import Final, NamedTuple
 
 from rke2_acceptance.cluster.queries.findings import Finding, Fix, Level
 from rke2_acceptance.cluster.queries.kube import objects
 from rke2_acceptance.cluster.queries.kube.configuration import Secret
 from rke2_acceptance.cluster.queries.requests import KubeGet
 from rke2_acceptance.cluster.queries.results import excerpt
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator, Mapping, Sequence
-
-    from rke2_acceptance.cluster.queries.query import Observer, Query
+lazy from rke2_acceptance.cluster.queries.query import Observer, Query
 
 PARAMETER_PREFIX: Final = "csi.storage.k8s.io/"
 _REQUIRED_OPERATIONS: Final = {

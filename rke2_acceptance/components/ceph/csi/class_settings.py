@@ -3,9 +3,8 @@
 A class cannot be edited once it exists, so both gates apply the same rules.
 """
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, Final, NamedTuple
+from collections.abc import Iterator, Mapping, Sequence
+from typing import Final, NamedTuple
 
 from rke2_acceptance.cluster.queries.findings import Finding, Fix
 from rke2_acceptance.cluster.queries.results import excerpt
@@ -15,12 +14,8 @@ from rke2_acceptance.common.messages.text import shorten
 from rke2_acceptance.components.ceph.csi.class_secrets import PARAMETER_PREFIX
 from rke2_acceptance.components.ceph.inventory_keys import require_ceph
 from rke2_acceptance.components.secrets.at_rest import get_ceph_secret_ref
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator, Mapping, Sequence
-
-    from rke2_acceptance.cluster.inventory.cluster import Cluster
-    from rke2_acceptance.components.ceph.csi.class_secrets import SecretUse
+lazy from rke2_acceptance.cluster.inventory.cluster import Cluster
+lazy from rke2_acceptance.components.ceph.csi.class_secrets import SecretUse
 
 RBD_PROVISIONER: Final = "rbd.csi.ceph.com"
 _MAX_VALUE_LENGTH: Final = 253

@@ -3,11 +3,10 @@
 A finding gives the number of a line, and never its text.
 """
 
-from __future__ import annotations
-
 from base64 import b64encode
+from collections.abc import Iterator, Mapping
 from dataclasses import replace
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from rke2_acceptance.cluster.queries.findings import Finding, Findings, Fix, Level
 from rke2_acceptance.cluster.queries.results import excerpt, require_executed
@@ -17,13 +16,9 @@ from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.common.messages.text import join_abbreviated, sanitize
 from rke2_acceptance.components.ceph.csi.config_files import CSI_CONFIG_PATHS, CSI_DIRECTORY
 from rke2_acceptance.components.ceph.csi.keys import find_key_offsets
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator, Mapping
-
-    from rke2_acceptance.cluster.queries.query import Observer
-    from rke2_acceptance.cluster.queries.requests import HostCommand, Result
-    from rke2_acceptance.components.preconditions.checkouts import CheckoutLocation
+lazy from rke2_acceptance.cluster.queries.query import Observer
+lazy from rke2_acceptance.cluster.queries.requests import HostCommand, Result
+lazy from rke2_acceptance.components.preconditions.checkouts import CheckoutLocation
 
 KEY_REMOVAL: Final = "remove it in a reviewed pull request, and keep `secret.create: false`"
 _MIN_KEY_LENGTH: Final = 16

@@ -1,7 +1,5 @@
 """Recognizes and decodes Ceph's keys. No function returns any part of a key."""
 
-from __future__ import annotations
-
 import base64
 import re
 import struct

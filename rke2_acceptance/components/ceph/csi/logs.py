@@ -1,12 +1,11 @@
 """Check that the CSI driver's logs are complete and show no unresolved volume error (F2.e)."""
 
-from __future__ import annotations
-
 import re
 import shlex
 from collections import Counter
+from collections.abc import Iterable, Iterator, Sequence
 from datetime import timedelta
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
 from rke2_acceptance.cluster.queries.findings import (
     Diagnose,
@@ -23,12 +22,8 @@ from rke2_acceptance.cluster.queries.subjects import Kind, Subject
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.common.messages.incidentals import mask_counters
 from rke2_acceptance.common.messages.text import format_count, format_times, sanitize
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator, Sequence
-
-    from rke2_acceptance.cluster.queries.kube.pod_logs import LogEntry, PodLog
-    from rke2_acceptance.cluster.queries.kube.pods import Pod, PodList
+lazy from rke2_acceptance.cluster.queries.kube.pod_logs import LogEntry, PodLog
+lazy from rke2_acceptance.cluster.queries.kube.pods import Pod, PodList
 
 LOG_LOOKBACK: Final = timedelta(minutes=10)
 """How far before the creation of the claim the logs are read.

@@ -1,14 +1,10 @@
 """Reads from a pod's events whether its volumes are mounted, or why they are not."""
 
-from __future__ import annotations
-
 import re
-from typing import TYPE_CHECKING, Final
+from collections.abc import Sequence
+from typing import Final
 
-if TYPE_CHECKING:
-    from collections.abc import Sequence
-
-    from rke2_acceptance.cluster.queries.kube.events import Event
+lazy from rke2_acceptance.cluster.queries.kube.events import Event
 
 ATTACH_FAILURE: Final = "FailedAttachVolume"
 _MOUNT_FAILURES: Final = frozenset({ATTACH_FAILURE, "FailedMount", "FailedMapVolume"})

@@ -4,11 +4,10 @@ A volume outlives the namespace of its claim, and it is the driver's job to dele
 verifies that the volume is gone, or reports what remains.
 """
 
-from __future__ import annotations
-
 import shlex
+from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Annotated, Final, NamedTuple, NoReturn, cast
+from typing import Annotated, Final, NamedTuple, NoReturn, cast
 from urllib.parse import quote
 
 from msgspec import Meta
@@ -36,11 +35,7 @@ from rke2_acceptance.components.ceph.inventory_keys import (
     get_sudo_prefixes,
     require_ceph,
 )
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable, Sequence
-
-    from rke2_acceptance.cluster.inventory.cluster import Cluster
+lazy from rke2_acceptance.cluster.inventory.cluster import Cluster
 
 CLAIM_STEP: Final = "claim a volume"
 """The logged step after which a volume may exist. The state `done` means that none remains."""

@@ -7,14 +7,13 @@ A NAT rule cannot be checked in isolation, because the jump or map that leads to
 limits it to the WAN.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
+from collections.abc import Iterator, Sequence
 from enum import Enum, IntEnum, auto
 from functools import partial
 from ipaddress import IPv4Network
 from itertools import product
-from typing import TYPE_CHECKING, Any, Final, NamedTuple
+from typing import Any, Final, NamedTuple
 
 from rke2_acceptance.cluster.queries.findings import (
     Diagnose,
@@ -50,12 +49,8 @@ from rke2_acceptance.components.ceph.network.nftables import (
 )
 from rke2_acceptance.components.ceph.network.routes import Interface, find_lan_interface
 from rke2_acceptance.components.ceph.problems import APPLY_GATEWAY_ROLE
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator, Sequence
-
-    from rke2_acceptance.cluster.inventory.cluster import Ceph, Cluster
-    from rke2_acceptance.components.ceph.network.routes import HostRoutes
+lazy from rke2_acceptance.cluster.inventory.cluster import Ceph, Cluster
+lazy from rke2_acceptance.components.ceph.network.routes import HostRoutes
 
 FORWARD_CHAIN: Final = "inet wetopi_filter forward"
 """The chain that the role nat_gateway renders (runbook, F1 gate c)."""

@@ -1,10 +1,9 @@
 """Reads the gateway's `natgw_ceph_*` variables from the committed files that Ansible would load."""
 
-from __future__ import annotations
-
+from collections.abc import Iterable, Sequence
 from dataclasses import replace
 from pathlib import PurePosixPath
-from typing import TYPE_CHECKING, Final, NamedTuple
+from typing import Final, NamedTuple
 
 from rke2_acceptance.cluster.queries.findings import Finding, Fix
 from rke2_acceptance.cluster.queries.host.files import quote_path
@@ -23,13 +22,9 @@ from rke2_acceptance.components.nodes.private_files import PrivateFile
 from rke2_acceptance.components.nodes.yaml_file import YamlMapping, parse_yaml_file
 from rke2_acceptance.components.preconditions.ansible_hosts import parse_ansible_hosts
 from rke2_acceptance.components.preconditions.bastion import get_bastion_hosts_json_path
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable, Sequence
-
-    from rke2_acceptance.cluster.queries.query import Observer, Query
-    from rke2_acceptance.components.nodes.yaml_file import YamlValue
-    from rke2_acceptance.components.preconditions.checkouts import CheckoutLocation
+lazy from rke2_acceptance.cluster.queries.query import Observer, Query
+lazy from rke2_acceptance.components.nodes.yaml_file import YamlValue
+lazy from rke2_acceptance.components.preconditions.checkouts import CheckoutLocation
 
 GROUP_VARS_PATH: Final = "ansible/inventories/prod/group_vars/all.yml"
 ENABLED_VARIABLE: Final = "natgw_ceph_routing_enabled"

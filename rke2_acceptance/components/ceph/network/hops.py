@@ -1,11 +1,11 @@
 """Check that the gateway is the only hop between each node and each Ceph monitor (F1.trace)."""
 
-from __future__ import annotations
-
 import re
+from collections.abc import Callable, Iterator, Sequence
 from functools import partial
+from ipaddress import IPv4Address
 from re import Pattern
-from typing import TYPE_CHECKING, Final, NamedTuple
+from typing import Final, NamedTuple
 
 from rke2_acceptance.cluster.queries.findings import Diagnose, Finding, Findings, Fix, Hint, Level
 from rke2_acceptance.cluster.queries.host.tcp import TcpResult
@@ -33,12 +33,7 @@ from rke2_acceptance.components.ceph.problems import (
     build_inconclusive_error,
     collect_node_monitor_findings,
 )
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator, Sequence
-    from ipaddress import IPv4Address
-
-    from rke2_acceptance.cluster.inventory.cluster import Cluster
+lazy from rke2_acceptance.cluster.inventory.cluster import Cluster
 
 _EXPECTED_FIRST_HOP: Final = "must be an address of the gateway on the node LAN"
 # These errors come from an incompatible traceroute, or from one that requires root (BusyBox).

@@ -3,14 +3,13 @@
 A condition that is not understood evaluates to `UNKNOWN`; the result is never guessed.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
+from collections.abc import Iterator
 from contextlib import suppress
 from enum import IntEnum, auto
 from functools import partial
 from ipaddress import IPv4Address, IPv4Network, collapse_addresses, summarize_address_range
-from typing import TYPE_CHECKING, Any, Final, NamedTuple
+from typing import Any, Final, NamedTuple
 
 from rke2_acceptance.cluster.queries.findings import Diagnose
 from rke2_acceptance.cluster.queries.json_models import JsonModel, as_json, convert_json
@@ -18,9 +17,6 @@ from rke2_acceptance.cluster.queries.query import Observer, Query, query
 from rke2_acceptance.cluster.queries.results import ParseError, parse_stdout, require_success
 from rke2_acceptance.common.messages.text import sanitize
 from rke2_acceptance.components.ceph.inventory_keys import require_gateway
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
 
 type Rule = tuple[dict[str, Any], ...]
 """The statements of a rule in nft's JSON format (`match`, `accept`, `jump`, …)."""

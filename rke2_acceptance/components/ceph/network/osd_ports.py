@@ -4,13 +4,12 @@ A client only logs in at the monitors. It reads and writes at the OSDs, and wait
 for one that it cannot reach.
 """
 
-from __future__ import annotations
-
 import re
 from collections import defaultdict
+from collections.abc import Sequence
 from contextlib import suppress
 from ipaddress import IPv4Address, IPv4Network
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from rke2_acceptance.cluster.queries.findings import NO_HINT, Finding, Fix, Level
 from rke2_acceptance.common.messages.text import join_abbreviated
@@ -28,13 +27,9 @@ from rke2_acceptance.components.ceph.network.firewall import (
 )
 from rke2_acceptance.components.ceph.network.nftables import Packet
 from rke2_acceptance.components.ceph.network.routes import find_lan_interface
-
-if TYPE_CHECKING:
-    from collections.abc import Sequence
-
-    from rke2_acceptance.cluster.inventory.cluster import Cluster
-    from rke2_acceptance.components.ceph.network.nftables import Ruleset
-    from rke2_acceptance.components.ceph.network.routes import Interface
+lazy from rke2_acceptance.cluster.inventory.cluster import Cluster
+lazy from rke2_acceptance.components.ceph.network.nftables import Ruleset
+lazy from rke2_acceptance.components.ceph.network.routes import Interface
 
 _PORTS_TEXT: Final = f"{OSD_PORTS[0]} to {OSD_PORTS[-1]}"
 

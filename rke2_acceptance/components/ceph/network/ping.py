@@ -1,12 +1,12 @@
 """Checks that every node can ping the Ceph monitors, and no filter drops it (F1.ping, d, e)."""
 
-from __future__ import annotations
-
 import re
+from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from functools import partial
+from ipaddress import IPv4Address
 from math import ceil
-from typing import TYPE_CHECKING, Any, Final, NamedTuple
+from typing import Any, Final, NamedTuple
 
 from rke2_acceptance.cluster.queries.findings import (
     Diagnose,
@@ -44,12 +44,7 @@ from rke2_acceptance.components.ceph.problems import (
     collect_node_monitor_findings,
 )
 from rke2_acceptance.components.nodes.network import PingResult, read_ping_result
-
-if TYPE_CHECKING:
-    from collections.abc import Mapping, Sequence
-    from ipaddress import IPv4Address
-
-    from rke2_acceptance.cluster.inventory.cluster import Cluster
+lazy from rke2_acceptance.cluster.inventory.cluster import Cluster
 
 HEADER_BYTES: Final = 28
 """What a packet has besides ping's payload: 20 bytes of IPv4 header and 8 of ICMP header."""

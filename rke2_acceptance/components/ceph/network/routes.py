@@ -1,10 +1,10 @@
 """Routes and addresses as `ip -j` reports them, and checks of the gateway's (F1.gw, F1.f)."""
 
-from __future__ import annotations
-
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from functools import partial
-from typing import TYPE_CHECKING, Final, NamedTuple
+from ipaddress import IPv4Address, IPv4Network
+from typing import Final, NamedTuple
 
 from rke2_acceptance.cluster.queries.findings import (
     Diagnose,
@@ -43,14 +43,9 @@ from rke2_acceptance.components.ceph.problems import (
 from rke2_acceptance.components.preconditions.group_variables import (
     check_network_settings_consistent,
 )
-
-if TYPE_CHECKING:
-    from collections.abc import Collection, Iterable, Mapping, Sequence
-    from ipaddress import IPv4Address, IPv4Network
-
-    from rke2_acceptance.cluster.inventory.cluster import Cluster, Gateway
-    from rke2_acceptance.cluster.queries.requests import Result
-    from rke2_acceptance.components.ceph.network.ceph_routing import RoutingConfig
+lazy from rke2_acceptance.cluster.inventory.cluster import Cluster, Gateway
+lazy from rke2_acceptance.cluster.queries.requests import Result
+lazy from rke2_acceptance.components.ceph.network.ceph_routing import RoutingConfig
 
 _NO_ROUTE_ERRORS: Final = ("Network is unreachable", "No route to host", "Invalid argument")
 

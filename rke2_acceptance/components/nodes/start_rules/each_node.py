@@ -1,22 +1,16 @@
 """Runs a rule on several nodes, and reports each problem once with all of its nodes."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, Final
+from collections.abc import Callable, Generator, Iterable
+from typing import Any, Final
 
 from rke2_acceptance.cluster.queries.context import collect_findings
 from rke2_acceptance.cluster.queries.findings import Finding, Level, reword, split_into_findings
 from rke2_acceptance.cluster.queries.query import or_unknown
 from rke2_acceptance.cluster.queries.results import Unknown
 from rke2_acceptance.common.messages.text import format_first_names
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Generator, Iterable
-    from typing import Any
-
-    from rke2_acceptance.cluster.inventory.cluster import Node
-    from rke2_acceptance.cluster.queries.findings import Findings
-    from rke2_acceptance.cluster.queries.query import Query
+lazy from rke2_acceptance.cluster.inventory.cluster import Node
+lazy from rke2_acceptance.cluster.queries.findings import Findings
+lazy from rke2_acceptance.cluster.queries.query import Query
 
 _MAX_NAMES: Final = 5
 

@@ -1,18 +1,13 @@
 """What a host rule judges: a host's facts, and what is known about the RKE2 that it will run."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
-from typing import TYPE_CHECKING
 
 from rke2_acceptance.cluster.inventory.cluster import Role
 from rke2_acceptance.components.nodes.setting_keys import get_items, get_value, is_enabled
-
-if TYPE_CHECKING:
-    from rke2_acceptance.cluster.inventory.cluster import Node
-    from rke2_acceptance.components.nodes.setting_keys import ConfigValues
-    from rke2_acceptance.components.nodes.start_rules.host_facts import HostFacts
-    from rke2_acceptance.procedures.rolls.version import Rke2Version
+lazy from rke2_acceptance.cluster.inventory.cluster import Node
+lazy from rke2_acceptance.components.nodes.setting_keys import ConfigValues
+lazy from rke2_acceptance.components.nodes.start_rules.host_facts import HostFacts
+lazy from rke2_acceptance.procedures.rolls.version import Rke2Version
 
 
 @dataclass(frozen=True, slots=True)

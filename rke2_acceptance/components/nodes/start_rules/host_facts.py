@@ -1,15 +1,14 @@
 """Reads what the host rules need to know about a host, with one command that changes nothing."""
 
-from __future__ import annotations
-
 import re
+from collections.abc import Mapping
 from contextlib import suppress
 from dataclasses import dataclass
 from fnmatch import fnmatchcase
 from functools import cached_property
 from ipaddress import IPv4Interface, IPv6Interface, ip_interface
 from pathlib import PurePosixPath
-from typing import TYPE_CHECKING, Final, NamedTuple
+from typing import Final, NamedTuple
 
 from rke2_acceptance.cluster.queries.host.iproute import Route, parse_links, parse_routes
 from rke2_acceptance.cluster.queries.host.units import Unit, get_rke2_unit_name, parse_unit
@@ -19,11 +18,7 @@ from rke2_acceptance.cluster.transport.adaptation import DATA_DIR
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.components.nodes.private_files import build_root_request, quote_patterns
 from rke2_acceptance.components.nodes.start_rules.sysctls import SYSCTL_FILES
-
-if TYPE_CHECKING:
-    from collections.abc import Mapping
-
-    from rke2_acceptance.cluster.inventory.cluster import Node
+lazy from rke2_acceptance.cluster.inventory.cluster import Node
 
 type Addresses = dict[IPv4Interface | IPv6Interface, str]
 """The device of each of a host's addresses."""

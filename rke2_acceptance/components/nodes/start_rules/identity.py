@@ -1,12 +1,11 @@
 """Checks that a node would come back with the same name, address, role and data."""
 
-from __future__ import annotations
-
 import re
 from collections import Counter
+from collections.abc import Generator, Iterator
 from functools import partial
 from ipaddress import ip_interface
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
 from rke2_acceptance.cluster.inventory.cluster import Role
 from rke2_acceptance.cluster.queries.findings import Finding, Fix, Level
@@ -34,17 +33,13 @@ from rke2_acceptance.components.nodes.start_rules.host_facts import (
     Addresses,
     parse_addresses,
 )
-
-if TYPE_CHECKING:
-    from collections.abc import Generator, Iterator
-
-    from rke2_acceptance.cluster.inventory.cluster import Node
-    from rke2_acceptance.cluster.queries.context import Context
-    from rke2_acceptance.cluster.queries.kube.nodes import RegisteredNode
-    from rke2_acceptance.cluster.queries.requests import Result
-    from rke2_acceptance.components.nodes.setting_keys import ConfigValues
-    from rke2_acceptance.components.nodes.start_rules.shared_settings import ServerSettings
-    from rke2_acceptance.components.nodes.startup import StartupSettings
+lazy from rke2_acceptance.cluster.inventory.cluster import Node
+lazy from rke2_acceptance.cluster.queries.context import Context
+lazy from rke2_acceptance.cluster.queries.kube.nodes import RegisteredNode
+lazy from rke2_acceptance.cluster.queries.requests import Result
+lazy from rke2_acceptance.components.nodes.setting_keys import ConfigValues
+lazy from rke2_acceptance.components.nodes.start_rules.shared_settings import ServerSettings
+lazy from rke2_acceptance.components.nodes.startup import StartupSettings
 
 IDENTITY_COMMANDS: Final = ("uname -n", "cat /etc/hostname", "ip -j addr show", "ip -j -4 route")
 

@@ -1,10 +1,9 @@
 """Checks that the files which a node's unit and settings name exist and can be parsed."""
 
-from __future__ import annotations
-
 import posixpath
 import re
-from typing import TYPE_CHECKING, Any, Final
+from collections.abc import Generator, Iterator
+from typing import Any, Final
 
 from rke2_acceptance.cluster.inventory.cluster import Role
 from rke2_acceptance.cluster.queries.findings import Finding, Fix, Level, split_into_findings
@@ -33,15 +32,11 @@ from rke2_acceptance.components.nodes.setting_values import (
 )
 from rke2_acceptance.components.nodes.startup import Startup
 from rke2_acceptance.components.nodes.yaml_file import InvalidFileError, parse_yaml_file
-
-if TYPE_CHECKING:
-    from collections.abc import Generator, Iterator
-
-    from rke2_acceptance.cluster.inventory.cluster import Node
-    from rke2_acceptance.cluster.queries.context import Context
-    from rke2_acceptance.cluster.queries.query import Query
-    from rke2_acceptance.components.nodes.setting_keys import ConfigValues
-    from rke2_acceptance.components.nodes.startup import StartupSettings
+lazy from rke2_acceptance.cluster.inventory.cluster import Node
+lazy from rke2_acceptance.cluster.queries.context import Context
+lazy from rke2_acceptance.cluster.queries.query import Query
+lazy from rke2_acceptance.components.nodes.setting_keys import ConfigValues
+lazy from rke2_acceptance.components.nodes.startup import StartupSettings
 
 _CODE: Final = "named-file"
 _FILE_KEYS: Final = ("agent-token-file", "cloud-provider-config", "kubelet-path", "resolv-conf")

@@ -1,12 +1,11 @@
 """Checks that a node still has the password with which it has registered its name."""
 
-from __future__ import annotations
-
 import base64
 import hashlib
 import re
+from collections.abc import Callable, Generator
 from functools import lru_cache
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
 from rke2_acceptance.cluster.inventory.cluster import Role
 from rke2_acceptance.cluster.queries.findings import Finding, Fix, Level
@@ -24,15 +23,11 @@ from rke2_acceptance.components.nodes.private_files import (
     PrivateFile,
     PrivateFiles,
 )
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Generator
-
-    from rke2_acceptance.cluster.inventory.cluster import Node
-    from rke2_acceptance.cluster.queries.context import Context
-    from rke2_acceptance.cluster.queries.findings import Findings
-    from rke2_acceptance.cluster.queries.query import Query
-    from rke2_acceptance.cluster.queries.requests import Result
+lazy from rke2_acceptance.cluster.inventory.cluster import Node
+lazy from rke2_acceptance.cluster.queries.context import Context
+lazy from rke2_acceptance.cluster.queries.findings import Findings
+lazy from rke2_acceptance.cluster.queries.query import Query
+lazy from rke2_acceptance.cluster.queries.requests import Result
 
 PASSWORD_PATH: Final = "/etc/rancher/node/password"
 # RKE2 stores `$1:<salt>:<log2 of N>:<r>:<p>:<key>` of scrypt. The cost is limited to its own.

@@ -1,8 +1,7 @@
 """Checks that a node has the files, the user and the kernel parameters that its settings need."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, Any, Final
+from collections.abc import Generator
+from typing import Any, Final
 
 from rke2_acceptance.cluster.inventory.cluster import Role
 from rke2_acceptance.cluster.queries.findings import Diagnose, Finding, Fix, Level
@@ -18,13 +17,9 @@ from rke2_acceptance.components.nodes.start_rules.named_files import check_named
 from rke2_acceptance.components.nodes.start_rules.sysctls import check_kernel_parameters
 from rke2_acceptance.components.nodes.start_rules.value_syntax import RUNTIME_PROGRAMS
 from rke2_acceptance.components.nodes.startup import Startup
-
-if TYPE_CHECKING:
-    from collections.abc import Generator
-
-    from rke2_acceptance.cluster.inventory.cluster import Node
-    from rke2_acceptance.cluster.queries.context import Context
-    from rke2_acceptance.components.nodes.startup import StartupSettings
+lazy from rke2_acceptance.cluster.inventory.cluster import Node
+lazy from rke2_acceptance.cluster.queries.context import Context
+lazy from rke2_acceptance.components.nodes.startup import StartupSettings
 
 _RUNTIME_DIRECTORIES: Final = (
     *("/usr/local/nvidia/toolkit", "/opt/kwasm/bin"),

@@ -1,10 +1,9 @@
 """Checks the setting `server`, through which a node joins the cluster."""
 
-from __future__ import annotations
-
 import re
+from collections.abc import Iterator
 from contextlib import suppress
-from typing import TYPE_CHECKING, Final
+from typing import Final
 from urllib.parse import urlsplit
 
 from rke2_acceptance.cluster.inventory.access import Endpoint
@@ -14,13 +13,9 @@ from rke2_acceptance.cluster.transport.routes import get_known_names
 from rke2_acceptance.common.findings.repairs import Effect
 from rke2_acceptance.components.nodes.setting_keys import get_value, is_enabled
 from rke2_acceptance.components.nodes.setting_values import quote_value
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
-
-    from rke2_acceptance.cluster.inventory.cluster import Cluster, Node
-    from rke2_acceptance.components.nodes.setting_keys import ConfigValues
-    from rke2_acceptance.components.nodes.startup import StartupSettings
+lazy from rke2_acceptance.cluster.inventory.cluster import Cluster, Node
+lazy from rke2_acceptance.components.nodes.setting_keys import ConfigValues
+lazy from rke2_acceptance.components.nodes.startup import StartupSettings
 
 _HOST: Final = re.compile(r"[a-z0-9:][a-z0-9.:-]{0,252}")
 _LOOPBACK: Final = re.compile(r"localhost|127(\.[0-9]+){3}|::1")

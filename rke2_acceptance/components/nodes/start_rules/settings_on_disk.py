@@ -1,10 +1,9 @@
 """Checks that a node's settings on disk are valid, and shows what a restart would change."""
 
-from __future__ import annotations
-
+from collections.abc import Iterable, Iterator
 from contextlib import suppress
 from ipaddress import ip_address
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from rke2_acceptance.cluster.inventory.cluster import Role
 from rke2_acceptance.cluster.queries.findings import Finding
@@ -32,13 +31,10 @@ from rke2_acceptance.components.nodes.startup import (
     StartupSettings,
     check_ignored_keys,
 )
+lazy from rke2_acceptance.cluster.inventory.cluster import Cluster, Node
+lazy from rke2_acceptance.cluster.queries.context import Context
+lazy from rke2_acceptance.components.nodes.setting_keys import ConfigValues
 
-if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator
-
-    from rke2_acceptance.cluster.inventory.cluster import Cluster, Node
-    from rke2_acceptance.cluster.queries.context import Context
-    from rke2_acceptance.components.nodes.setting_keys import ConfigValues
 _SHOWN_KEYS: Final = frozenset(
     {*SHARED_KEYS, *CHOICES, "tls-san", "disable", "data-dir", "node-ip", "node-taint"}
 )

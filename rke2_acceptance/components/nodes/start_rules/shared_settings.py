@@ -6,26 +6,21 @@ those of the server that it contacts, and exits if one differs. It does not comp
 `disable-kube-proxy`, but they apply to the whole cluster too.
 """
 
-from __future__ import annotations
-
 from collections import Counter
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from ipaddress import ip_address, ip_network
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from rke2_acceptance.cluster.inventory.parts import DEFAULT_POD_RANGE, DEFAULT_SERVICE_RANGE
 from rke2_acceptance.cluster.queries.findings import Finding, Level
 from rke2_acceptance.components.nodes.setting_keys import get_items, get_value, is_enabled
 from rke2_acceptance.components.nodes.setting_values import quote_value
 from rke2_acceptance.procedures.rolls.version import parse_kubernetes_version
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator, Mapping, Sequence
-
-    from rke2_acceptance.cluster.inventory.cluster import Node
-    from rke2_acceptance.components.nodes.setting_keys import ConfigValues
-    from rke2_acceptance.components.nodes.startup import StartupSettings
+lazy from rke2_acceptance.cluster.inventory.cluster import Node
+lazy from rke2_acceptance.components.nodes.setting_keys import ConfigValues
+lazy from rke2_acceptance.components.nodes.startup import StartupSettings
 
 _DEFAULTS: Final = {
     "cluster-cidr": DEFAULT_POD_RANGE,

@@ -1,8 +1,7 @@
 """Checks the kernel parameters that RKE2 requires when its settings protect them."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, Any, Final
+from collections.abc import Container, Generator, Iterable
+from typing import Any, Final
 
 from rke2_acceptance.cluster.queries.findings import Finding, Fix, Level
 from rke2_acceptance.cluster.queries.query import Observer
@@ -16,12 +15,8 @@ from rke2_acceptance.components.nodes.private_files import (
     PrivateFiles,
     sort_drop_ins,
 )
-
-if TYPE_CHECKING:
-    from collections.abc import Container, Generator, Iterable
-
-    from rke2_acceptance.cluster.inventory.cluster import Node
-    from rke2_acceptance.cluster.queries.context import Context
+lazy from rke2_acceptance.cluster.inventory.cluster import Node
+lazy from rke2_acceptance.cluster.queries.context import Context
 
 _CODE: Final = "kernel-parameters"
 _KERNEL_PARAMETERS: Final = {

@@ -1,10 +1,9 @@
 """The host rules about the hardware, the kernel, the file systems and other software."""
 
-from __future__ import annotations
-
 import re
+from collections.abc import Iterator
 from contextlib import suppress
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from rke2_acceptance.cluster.queries.findings import Finding, Level
 from rke2_acceptance.cluster.queries.kube.model import parse_quantity
@@ -24,12 +23,8 @@ from rke2_acceptance.components.nodes.start_rules.host_facts import (
     SELINUX_POLICIES,
     SELINUX_SWITCH,
 )
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
-
-    from rke2_acceptance.components.nodes.start_rules.host import Host
-    from rke2_acceptance.components.nodes.start_rules.host_facts import Listener
+lazy from rke2_acceptance.components.nodes.start_rules.host import Host
+lazy from rke2_acceptance.components.nodes.start_rules.host_facts import Listener
 
 _MIB: Final = 1024 * 1024
 _RECOMMENDED_MIB: Final = 3584

@@ -1,8 +1,7 @@
 """Checks by their digests that the tokens in a node's configuration are the cluster's."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, Any, Final
+from collections.abc import Generator, Mapping, Sequence
+from typing import Any, Final
 
 from rke2_acceptance.cluster.inventory.cluster import Role
 from rke2_acceptance.cluster.queries.findings import Finding, Fix, Level
@@ -14,16 +13,11 @@ from rke2_acceptance.components.nodes.setting_keys import get_value
 from rke2_acceptance.components.nodes.setting_values import TokenDigest, quote_value
 from rke2_acceptance.components.nodes.startup import Startup
 from rke2_acceptance.components.nodes.tokens import PASSWD_PATH, PasswdState, Tokens
-
-if TYPE_CHECKING:
-    from collections.abc import Generator, Mapping, Sequence
-
-    from rke2_acceptance.cluster.inventory.cluster import Node
-    from rke2_acceptance.cluster.queries.context import Context
-    from rke2_acceptance.cluster.queries.query import Query
-    from rke2_acceptance.cluster.queries.results import Unknown
-    from rke2_acceptance.components.nodes.startup import StartupSettings
-
+lazy from rke2_acceptance.cluster.inventory.cluster import Node
+lazy from rke2_acceptance.cluster.queries.context import Context
+lazy from rke2_acceptance.cluster.queries.query import Query
+lazy from rke2_acceptance.cluster.queries.results import Unknown
+lazy from rke2_acceptance.components.nodes.startup import StartupSettings
 
 type ClusterTokens = Mapping[str, tuple[Node, TokenDigest] | Unknown]
 """The cluster's `token` and `agent-token`, each with a server that has stored it."""

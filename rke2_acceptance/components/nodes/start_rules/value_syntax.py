@@ -4,16 +4,12 @@ The facts are from k3s's `pkg/cli/cmds`, `pkg/cli/server` and `pkg/util/net.go`,
 `pkg/podtemplate` and `pkg/images`. A key without a value is passed on as an empty string.
 """
 
-from __future__ import annotations
-
 import re
+from collections.abc import Callable
 from ipaddress import ip_interface
-from typing import TYPE_CHECKING, Final, NamedTuple
+from typing import Final, NamedTuple
 
 from rke2_acceptance.components.nodes.setting_keys import FORMS, Form
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
 
 _MAX_PORT: Final = 65535
 RUNTIME_PROGRAMS: Final = {

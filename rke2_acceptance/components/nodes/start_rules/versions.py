@@ -1,8 +1,7 @@
 """Checks that a release of RKE2 accepts a node's settings and its cgroups."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, Any
+from collections.abc import Generator, Iterator
+from typing import Any
 
 from rke2_acceptance.cluster.queries.findings import Finding, Fix, Level
 from rke2_acceptance.cluster.queries.kube.nodes import Nodes, RegisteredNode
@@ -20,15 +19,11 @@ from rke2_acceptance.components.nodes.startup import Startup
 from rke2_acceptance.components.nodes.yaml_file import parse_yaml_file
 from rke2_acceptance.procedures.rolls.releases import load_releases
 from rke2_acceptance.procedures.rolls.version import Rke2Version
-
-if TYPE_CHECKING:
-    from collections.abc import Generator, Iterator
-
-    from rke2_acceptance.cluster.inventory.cluster import Node
-    from rke2_acceptance.cluster.queries.context import Context
-    from rke2_acceptance.components.nodes.setting_keys import ConfigValues
-    from rke2_acceptance.components.nodes.startup import StartupSettings
-    from rke2_acceptance.procedures.rolls.releases import RemovedSetting
+lazy from rke2_acceptance.cluster.inventory.cluster import Node
+lazy from rke2_acceptance.cluster.queries.context import Context
+lazy from rke2_acceptance.components.nodes.setting_keys import ConfigValues
+lazy from rke2_acceptance.components.nodes.startup import StartupSettings
+lazy from rke2_acceptance.procedures.rolls.releases import RemovedSetting
 
 
 def check_version_accepts_node(

@@ -3,9 +3,7 @@
 Every self-heal is such a sync, so that the lab can contradict a gate that takes one for harmless.
 """
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from rke2_acceptance.lab.api.objects import (
     KubeObject,
@@ -14,9 +12,7 @@ from rke2_acceptance.lab.api.objects import (
     get_object_key,
 )
 from rke2_acceptance.lab.components.argocd import git
-
-if TYPE_CHECKING:
-    from rke2_acceptance.lab.model.world import World
+lazy from rke2_acceptance.lab.model.world import World
 
 _HELM_PHASES: Final = {
     "pre-install": "PreSync",

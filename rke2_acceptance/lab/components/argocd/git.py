@@ -4,15 +4,11 @@ A scenario describes only the cluster, so Git is taken to have what the Applicat
 lab starts, and the hooks of their last syncs. Faults can add what the cluster does not show.
 """
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from rke2_acceptance.lab.api.objects import KubeObject, copy_json, get_object_key
 from rke2_acceptance.lab.components.argocd.state import Hook
-
-if TYPE_CHECKING:
-    from rke2_acceptance.lab.model.world import World
+lazy from rke2_acceptance.lab.model.world import World
 
 HOOK: Final = "argocd.argoproj.io/hook"
 HELM_HOOK: Final = "helm.sh/hook"

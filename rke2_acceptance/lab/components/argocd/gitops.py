@@ -1,10 +1,8 @@
 """A simulation of Argo CD: its Applications, their objects and its repository Secret."""
 
-from __future__ import annotations
-
-from datetime import timedelta
+from datetime import datetime, timedelta
 from functools import partial
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from rke2_acceptance.cluster.inventory.parts import Part
 from rke2_acceptance.lab.api.objects import (
@@ -27,11 +25,7 @@ from rke2_acceptance.lab.components.preconditions.bastion import get_checkout_di
 from rke2_acceptance.lab.components.preconditions.checkouts import build_infrastructure_history
 from rke2_acceptance.lab.components.secrets.kube_secret import build_secret, encode_base64
 from rke2_acceptance.lab.model.phase import Phase
-
-if TYPE_CHECKING:
-    from datetime import datetime
-
-    from rke2_acceptance.lab.model.world import World
+lazy from rke2_acceptance.lab.model.world import World
 
 ROOT_APPLICATION: Final = "root"
 TARGET_NAMESPACE: Final = "platform"

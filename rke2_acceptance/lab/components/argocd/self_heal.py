@@ -1,16 +1,11 @@
 """The lab's application controller, which detects and heals drift in managed ConfigMaps."""
 
-from __future__ import annotations
-
 from functools import partial
-from typing import TYPE_CHECKING
 
 from rke2_acceptance.lab.api.objects import KubeObject, copy_json, format_timestamp, get_object_key
 from rke2_acceptance.lab.cluster.work_queue import schedule_action
 from rke2_acceptance.lab.components.argocd import full_sync, git, gitops
-
-if TYPE_CHECKING:
-    from rke2_acceptance.lab.model.world import World
+lazy from rke2_acceptance.lab.model.world import World
 
 type _Key = tuple[str, str, str]
 

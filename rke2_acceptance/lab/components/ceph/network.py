@@ -1,19 +1,13 @@
 """The gateway's Ceph interface, its forwarding rules and the monitors (runbook, F1)."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 from ipaddress import IPv4Address, IPv4Network
-from typing import TYPE_CHECKING
 
 from rke2_acceptance.lab.model.host import Host, LinkState
 from rke2_acceptance.lab.model.layout import MachineRole
 from rke2_acceptance.lab.model.phase import Phase
-
-if TYPE_CHECKING:
-    from rke2_acceptance.lab.api.objects import KubeObject
-    from rke2_acceptance.lab.model.world import World
-
+lazy from rke2_acceptance.lab.api.objects import KubeObject
+lazy from rke2_acceptance.lab.model.world import World
 
 CEPH_NETWORK = IPv4Network("192.168.96.0/20")
 MONITOR_ADDRESS = "192.168.96.10"

@@ -1,23 +1,16 @@
 """The Ceph pool, the objects that the operator creates for it, and Secrets as stored in etcd."""
 
-from __future__ import annotations
-
+from collections.abc import Callable
 from dataclasses import dataclass, field
 from datetime import timedelta
-from typing import TYPE_CHECKING
 
 from rke2_acceptance.cluster.inventory.parts import Part
 from rke2_acceptance.lab.api.objects import build_metadata, format_timestamp
 from rke2_acceptance.lab.components.secrets.kube_secret import build_secret
 from rke2_acceptance.lab.model.phase import Phase
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    from rke2_acceptance.lab.api.objects import KubeObject, ObjectStore
-    from rke2_acceptance.lab.model.filesystem import FileSystem
-    from rke2_acceptance.lab.model.world import World
-
+lazy from rke2_acceptance.lab.api.objects import KubeObject, ObjectStore
+lazy from rke2_acceptance.lab.model.filesystem import FileSystem
+lazy from rke2_acceptance.lab.model.world import World
 
 CEPH_POOL = "kubernetes"
 CEPH_FSID = "6c4f1d3e-8a07-4b5c-9d21-0f5e7a9b3c64"

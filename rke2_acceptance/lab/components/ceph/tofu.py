@@ -1,16 +1,10 @@
 """The saved OpenTofu plan (bpg provider) for the gateway's Ceph interface, and `tofu show`."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
-
 from rke2_acceptance.lab.components.ceph.network import GATEWAY_CEPH_ADDRESS
 from rke2_acceptance.lab.model.filesystem import FileError
 from rke2_acceptance.lab.tools.call import Invocation, UsageError, format_compact_json
-
-if TYPE_CHECKING:
-    from rke2_acceptance.lab.api.objects import KubeObject
-    from rke2_acceptance.lab.model.world import World
+lazy from rke2_acceptance.lab.api.objects import KubeObject
+lazy from rke2_acceptance.lab.model.world import World
 
 WORKING_DIR = "~/wetopi-infrastructure/tofu/proxmox/environments/prod"
 PLAN_FILE_NAME = "ceph-leg.tfplan"

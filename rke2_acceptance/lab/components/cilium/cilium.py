@@ -1,9 +1,8 @@
 """The lab's Cilium installation: its configuration, its agents and its custom resources."""
 
-from __future__ import annotations
-
+from collections.abc import Iterator
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING
+from datetime import datetime
 
 from rke2_acceptance.cluster.inventory.parts import Cni, Part
 from rke2_acceptance.lab.api.objects import KubeObject, build_metadata, has_labels
@@ -14,16 +13,11 @@ from rke2_acceptance.lab.components.pods.objects import (
     build_owner_references,
 )
 from rke2_acceptance.lab.model.phase import Phase
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
-    from datetime import datetime
-
-    from rke2_acceptance.lab.api.objects import ObjectStore
-    from rke2_acceptance.lab.model.host import Host
-    from rke2_acceptance.lab.model.layout import Layout
-    from rke2_acceptance.lab.model.seed import Seed
-    from rke2_acceptance.lab.model.world import World
+lazy from rke2_acceptance.lab.api.objects import ObjectStore
+lazy from rke2_acceptance.lab.model.host import Host
+lazy from rke2_acceptance.lab.model.layout import Layout
+lazy from rke2_acceptance.lab.model.seed import Seed
+lazy from rke2_acceptance.lab.model.world import World
 
 SYSTEM_NAMESPACE = "kube-system"
 CILIUM_CONFIGMAP = "cilium-config"

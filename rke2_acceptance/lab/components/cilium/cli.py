@@ -1,12 +1,10 @@
 """A simulation of the cilium CLI v0.19.1, with `version`, `status` and `hubble port-forward`."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import time
 from collections import Counter, defaultdict
-from typing import TYPE_CHECKING
+from collections.abc import Iterator, Sequence
 
 from rke2_acceptance.lab.components.cilium.cilium import (
     SYSTEM_NAMESPACE,
@@ -20,13 +18,8 @@ from rke2_acceptance.lab.components.pods.in_container import find_pod_host
 from rke2_acceptance.lab.kubectl.kubeconfig import connect_to_object_store
 from rke2_acceptance.lab.tools.call import Invocation, UsageError, parse_go_flags
 from rke2_acceptance.lab.tools.clocks import parse_time_interval
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator, Sequence
-
-    from rke2_acceptance.lab.api.objects import KubeObject
-    from rke2_acceptance.lab.model.world import World
-
+lazy from rke2_acceptance.lab.api.objects import KubeObject
+lazy from rke2_acceptance.lab.model.world import World
 
 _RETRY_INTERVAL_SECONDS = 2.0
 _DEPLOYMENTS = ("cilium-operator", "hubble-relay", "hubble-ui", "clustermesh-apiserver")

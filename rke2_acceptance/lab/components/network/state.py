@@ -1,13 +1,9 @@
 """The state of the pod network, and which packets it delivers."""
 
-from __future__ import annotations
-
 from collections import Counter
+from collections.abc import Callable
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Final
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
+from typing import Final
 
 HOST_MTU: Final = 1500
 VXLAN_OVERHEAD: Final = 50

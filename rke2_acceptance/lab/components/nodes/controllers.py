@@ -4,20 +4,15 @@ The times of heartbeats are computed on each read, so that a lab with a hundred 
 timers.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 from datetime import UTC, datetime, timedelta
-from typing import TYPE_CHECKING
 
 from rke2_acceptance.lab.api.objects import format_micro_timestamp, format_timestamp
 from rke2_acceptance.lab.cluster import nodes
-
-if TYPE_CHECKING:
-    from rke2_acceptance.lab.api.objects import KubeObject, ObjectStore
-    from rke2_acceptance.lab.components.etcd.etcd import EtcdCluster
-    from rke2_acceptance.lab.model.host import Host
-    from rke2_acceptance.lab.model.world import World
+lazy from rke2_acceptance.lab.api.objects import KubeObject, ObjectStore
+lazy from rke2_acceptance.lab.components.etcd.etcd import EtcdCluster
+lazy from rke2_acceptance.lab.model.host import Host
+lazy from rke2_acceptance.lab.model.world import World
 
 LEADER_LEASES = ("kube-scheduler", "kube-controller-manager")
 # This is the age of the last heartbeat of a kubelet that has not run since the lab started.

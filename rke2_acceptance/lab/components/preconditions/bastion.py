@@ -1,9 +1,7 @@
 """The checkout, virtual environment, inventory and programs on ops01 before phase E."""
 
-from __future__ import annotations
-
 import json
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from rke2_acceptance.cluster.inventory.parts import Part
 from rke2_acceptance.lab.components.ceph import tofu
@@ -12,9 +10,7 @@ from rke2_acceptance.lab.components.preconditions.bastion_state import GitReposi
 from rke2_acceptance.lab.contents.charts import list_installed_releases
 from rke2_acceptance.lab.model.phase import Phase
 from rke2_acceptance.lab.tools.call import Invocation, UsageError
-
-if TYPE_CHECKING:
-    from rke2_acceptance.lab.model.world import World
+lazy from rke2_acceptance.lab.model.world import World
 
 
 def get_checkout_dir(world: World) -> str:

@@ -1,15 +1,11 @@
 """What was done to the cluster during rolls, so that the next lab process can do it again."""
 
-from __future__ import annotations
-
 import json
 from contextlib import suppress
 from dataclasses import dataclass
 from datetime import UTC, datetime
-from typing import TYPE_CHECKING, Any
-
-if TYPE_CHECKING:
-    from pathlib import Path
+from pathlib import Path
+from typing import Any
 
 _FILE_NAME = "history.jsonl"
 

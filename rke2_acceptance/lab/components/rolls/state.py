@@ -1,19 +1,13 @@
 """What rolls have done to the cluster, and the faults that wait for one of their steps."""
 
-from __future__ import annotations
-
 from collections import Counter
+from collections.abc import Callable
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING
+from pathlib import Path
 
 from rke2_acceptance.lab.components.rolls.history import History
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-    from pathlib import Path
-
-    from rke2_acceptance.lab.api.objects import KubeObject
-    from rke2_acceptance.lab.components.etcd.etcd import EtcdMember
+lazy from rke2_acceptance.lab.api.objects import KubeObject
+lazy from rke2_acceptance.lab.components.etcd.etcd import EtcdMember
 
 
 @dataclass(slots=True)

@@ -4,13 +4,10 @@ Like the real one, it acts only on events. It does not notice that a node stops 
 that a Job is deleted, and it creates Jobs only for a Plan that has changed since it last did so.
 """
 
-from __future__ import annotations
-
 import asyncio
 import hashlib
 from datetime import time
 from functools import partial
-from typing import TYPE_CHECKING
 from zoneinfo import ZoneInfo
 
 from rke2_acceptance.lab.api.objects import CONTROL_PLANE_ROLE_KEY, get_object_key
@@ -19,10 +16,8 @@ from rke2_acceptance.lab.cluster.work_queue import find_ready_api_server
 from rke2_acceptance.lab.components.rolls import persistence, upgrade_jobs
 from rke2_acceptance.lab.components.rolls.upgrade_jobs import NODE_LABEL, PLAN_LABEL
 from rke2_acceptance.procedures.rolls.state import RELEASE_LABEL
-
-if TYPE_CHECKING:
-    from rke2_acceptance.lab.api.objects import KubeObject
-    from rke2_acceptance.lab.model.world import World
+lazy from rke2_acceptance.lab.api.objects import KubeObject
+lazy from rke2_acceptance.lab.model.world import World
 
 _POLL_SECONDS = 0.05
 

@@ -1,9 +1,6 @@
 """The Plans that the lab's operator applies, and the ways in which they and their jobs go wrong."""
 
-from __future__ import annotations
-
 from datetime import timedelta
-from typing import TYPE_CHECKING
 
 from rke2_acceptance.lab.api.objects import (
     CONTROL_PLANE_ROLE_KEY,
@@ -17,12 +14,10 @@ from rke2_acceptance.lab.components.rolls import upgrade_controller
 from rke2_acceptance.lab.components.rolls.registry import step_hook
 from rke2_acceptance.lab.faults.registry import fault, require_host
 from rke2_acceptance.procedures.rolls.state import RELEASE_LABEL
-
-if TYPE_CHECKING:
-    from rke2_acceptance.lab.api.objects import KubeObject
-    from rke2_acceptance.lab.components.rolls.registry import StepRequest
-    from rke2_acceptance.lab.model.world import World
-    from rke2_acceptance.procedures.rolls.state import Roll
+lazy from rke2_acceptance.lab.api.objects import KubeObject
+lazy from rke2_acceptance.lab.components.rolls.registry import StepRequest
+lazy from rke2_acceptance.lab.model.world import World
+lazy from rke2_acceptance.procedures.rolls.state import Roll
 
 NAMESPACE = "system-upgrade"
 EARLIER_ROLL = "20260101-0000-000000"

@@ -1,9 +1,6 @@
 """The Jobs of the simulated system-upgrade-controller, and what their pods do to a node."""
 
-from __future__ import annotations
-
 import asyncio
-from typing import TYPE_CHECKING
 
 from rke2_acceptance.lab.api.objects import (
     build_object,
@@ -18,10 +15,8 @@ from rke2_acceptance.lab.cluster.work_queue import find_ready_api_server
 from rke2_acceptance.lab.components.nodes import taints
 from rke2_acceptance.lab.components.pods.objects import build_owner_references
 from rke2_acceptance.lab.components.rolls import operator, persistence
-
-if TYPE_CHECKING:
-    from rke2_acceptance.lab.api.objects import KubeObject
-    from rke2_acceptance.lab.model.world import World
+lazy from rke2_acceptance.lab.api.objects import KubeObject
+lazy from rke2_acceptance.lab.model.world import World
 
 PLAN_LABEL = "upgrade.cattle.io/plan"
 NODE_LABEL = "upgrade.cattle.io/node"

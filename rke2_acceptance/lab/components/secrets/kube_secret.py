@@ -1,15 +1,10 @@
 """Helpers for building Secret objects and reading their values."""
 
-from __future__ import annotations
-
 from base64 import b64decode, b64encode
-from typing import TYPE_CHECKING
 
 from rke2_acceptance.lab.api.objects import build_object
-
-if TYPE_CHECKING:
-    from rke2_acceptance.lab.api.objects import KubeObject
-    from rke2_acceptance.lab.model.world import World
+lazy from rke2_acceptance.lab.api.objects import KubeObject
+lazy from rke2_acceptance.lab.model.world import World
 
 
 def build_secret(world: World, namespace: str, name: str, data: KubeObject) -> KubeObject:

@@ -1,18 +1,11 @@
 """A simulation of how keepalived and kube-vip elect the VIP's holder, including their delays."""
 
-from __future__ import annotations
-
+import asyncio
 from dataclasses import dataclass, field
 from functools import partial
-from typing import TYPE_CHECKING
 
 from rke2_acceptance.lab.model.host import Host, LinkState
-
-if TYPE_CHECKING:
-    import asyncio
-
-    from rke2_acceptance.lab.model.world import World
-
+lazy from rke2_acceptance.lab.model.world import World
 
 _KEEPALIVED_UNIT = "keepalived.service"
 

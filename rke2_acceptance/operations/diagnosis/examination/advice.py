@@ -1,10 +1,8 @@
 """Says what a decisive line means, and how to repair its cause."""
 
-from __future__ import annotations
-
 import re
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 import msgspec
 
@@ -12,10 +10,8 @@ from rke2_acceptance.cluster.queries.findings import Fix
 from rke2_acceptance.cluster.queries.known_causes import Log, list_causes
 from rke2_acceptance.common.findings.repairs import Effect
 from rke2_acceptance.operations.diagnosis.examination.reduction import Strength
-
-if TYPE_CHECKING:
-    from rke2_acceptance.cluster.queries.known_causes import KnownCause
-    from rke2_acceptance.operations.diagnosis.examination.reduction import DecisiveLine
+lazy from rke2_acceptance.cluster.queries.known_causes import KnownCause
+lazy from rke2_acceptance.operations.diagnosis.examination.reduction import DecisiveLine
 
 _PROGRAMS: Final = {
     Log.JOURNAL: ("RKE2", "RKE2's configuration"),

@@ -1,9 +1,7 @@
 """Examines the node that still has the volume for which a pod on another node is waiting."""
 
-from __future__ import annotations
-
 from contextlib import suppress
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from rke2_acceptance.cluster.queries.known_causes import get_cause
 from rke2_acceptance.cluster.queries.kube.storage import Claim, PersistentVolume, VolumeAttachment
@@ -22,10 +20,8 @@ from rke2_acceptance.operations.diagnosis.examination.storage_steps import (
     SIDECAR,
     list_node_plugins,
 )
-
-if TYPE_CHECKING:
-    from rke2_acceptance.cluster.queries.kube.pods import PodSummary
-    from rke2_acceptance.operations.diagnosis.examination.object_reader import ObjectReader
+lazy from rke2_acceptance.cluster.queries.kube.pods import PodSummary
+lazy from rke2_acceptance.operations.diagnosis.examination.object_reader import ObjectReader
 
 _MULTI_ATTACH: Final = "volume-attached-elsewhere"
 

@@ -1,11 +1,10 @@
 """Finds the first specific error about a volume of Ceph's RBD driver, in events and in logs."""
 
-from __future__ import annotations
-
 import re
+from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import replace
 from datetime import timedelta
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from rke2_acceptance.cluster.queries.known_causes import load_known_lines, normalize_line
 from rke2_acceptance.cluster.queries.kube.pod_model import ContainerStatus
@@ -20,15 +19,11 @@ from rke2_acceptance.operations.diagnosis.examination.pod_reduction import reduc
 from rke2_acceptance.operations.diagnosis.examination.reduction import Strength
 from rke2_acceptance.operations.diagnosis.examination.shared_reduction import reduce_kernel_log
 from rke2_acceptance.operations.diagnosis.examination.steps import Quote, list_warnings, match_pods
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator, Sequence
-
-    from rke2_acceptance.cluster.queries.kube.events import Event
-    from rke2_acceptance.cluster.queries.kube.pods import PodSummary
-    from rke2_acceptance.operations.diagnosis.examination.object_reader import ObjectReader
-    from rke2_acceptance.operations.diagnosis.examination.reduction import DecisiveLine
-    from rke2_acceptance.operations.diagnosis.examination.steps import Step
+lazy from rke2_acceptance.cluster.queries.kube.events import Event
+lazy from rke2_acceptance.cluster.queries.kube.pods import PodSummary
+lazy from rke2_acceptance.operations.diagnosis.examination.object_reader import ObjectReader
+lazy from rke2_acceptance.operations.diagnosis.examination.reduction import DecisiveLine
+lazy from rke2_acceptance.operations.diagnosis.examination.steps import Step
 
 _DRIVER_WORKLOAD: Final = re.compile(r".*/.*(csi.*rbd|rbd.*csi|ceph-csi).*")
 _MAX_PODS: Final = 3

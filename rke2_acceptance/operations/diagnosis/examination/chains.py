@@ -4,11 +4,10 @@ A chain continues to another object only if the API or that object's own log sho
 failed too.
 """
 
-from __future__ import annotations
-
 import re
+from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 import msgspec
 
@@ -40,12 +39,8 @@ from rke2_acceptance.operations.diagnosis.examination.subjects import (
 )
 from rke2_acceptance.operations.diagnosis.repair_filter import filter_findings
 from rke2_acceptance.records.applylog.explanations import Explanation
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable, Sequence
-
-    from rke2_acceptance.cluster.inventory.cluster import Node
-    from rke2_acceptance.operations.diagnosis.examination.object_reader import ObjectReader
+lazy from rke2_acceptance.cluster.inventory.cluster import Node
+lazy from rke2_acceptance.operations.diagnosis.examination.object_reader import ObjectReader
 
 MAX_SUBJECTS: Final = 50
 """The most findings of one check or gate whose subjects are examined."""

@@ -1,10 +1,9 @@
 """Examines the component that is responsible for a subject, even if it seems to be healthy."""
 
-from __future__ import annotations
-
 import re
+from collections.abc import Callable, Sequence
 from datetime import timedelta
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from rke2_acceptance.cluster.queries.findings import Fix
 from rke2_acceptance.cluster.queries.known_causes import Log
@@ -38,12 +37,8 @@ from rke2_acceptance.operations.diagnosis.examination.steps import (
 )
 from rke2_acceptance.operations.diagnosis.examination.subjects import Kind, Subject
 from rke2_acceptance.operations.diagnosis.sandboxes import CNI_AGENT
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Sequence
-
-    from rke2_acceptance.cluster.queries.kube.pods import PodSummary
-    from rke2_acceptance.operations.diagnosis.examination.object_reader import ObjectReader
+lazy from rke2_acceptance.cluster.queries.kube.pods import PodSummary
+lazy from rke2_acceptance.operations.diagnosis.examination.object_reader import ObjectReader
 
 _MAX_PODS: Final = 3
 _MAX_CONTAINERS: Final = 3

@@ -1,17 +1,13 @@
 """Adds what other objects and the cluster's settings say about a step's error."""
 
-from __future__ import annotations
-
 import re
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from rke2_acceptance.cluster.queries.findings import Fix
 from rke2_acceptance.common.messages.text import format_first_names
-
-if TYPE_CHECKING:
-    from rke2_acceptance.cluster.queries.kube.pods import PodSummary
-    from rke2_acceptance.operations.diagnosis.examination.object_reader import ObjectReader
-    from rke2_acceptance.operations.diagnosis.examination.steps import Step
+lazy from rke2_acceptance.cluster.queries.kube.pods import PodSummary
+lazy from rke2_acceptance.operations.diagnosis.examination.object_reader import ObjectReader
+lazy from rke2_acceptance.operations.diagnosis.examination.steps import Step
 
 _KERNEL_CAUSES: Final = ("cilium-kernel", "kernel-netfilter-regression", "kernel-module")
 _MAX_KERNELS: Final = 3

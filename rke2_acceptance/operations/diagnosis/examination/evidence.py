@@ -1,12 +1,11 @@
 """Collects the evidence about a failed node: its state, logs, settings, ports and etcd member."""
 
-from __future__ import annotations
-
 import re
+from collections.abc import Generator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from ipaddress import ip_address
-from typing import TYPE_CHECKING, Any, Final, cast
+from typing import Any, Final, cast
 
 from rke2_acceptance.cluster.inventory.cluster import Role
 from rke2_acceptance.cluster.queries.context import collect_findings
@@ -72,18 +71,14 @@ from rke2_acceptance.operations.diagnosis.examination.log_reader import (
     build_moved_log_request,
 )
 from rke2_acceptance.operations.diagnosis.examination.other_end import OtherEnd, query_other_end
-
-if TYPE_CHECKING:
-    from collections.abc import Generator, Mapping, Sequence
-
-    from rke2_acceptance.cluster.inventory.access import Rke2Paths
-    from rke2_acceptance.cluster.inventory.cluster import Node
-    from rke2_acceptance.cluster.queries.context import Context
-    from rke2_acceptance.cluster.queries.host.units import Unit
-    from rke2_acceptance.cluster.queries.prefetch import BatchClient
-    from rke2_acceptance.cluster.queries.query import Query
-    from rke2_acceptance.cluster.queries.requests import Result
-    from rke2_acceptance.components.nodes.setting_keys import ConfigValues
+lazy from rke2_acceptance.cluster.inventory.access import Rke2Paths
+lazy from rke2_acceptance.cluster.inventory.cluster import Node
+lazy from rke2_acceptance.cluster.queries.context import Context
+lazy from rke2_acceptance.cluster.queries.host.units import Unit
+lazy from rke2_acceptance.cluster.queries.prefetch import BatchClient
+lazy from rke2_acceptance.cluster.queries.query import Query
+lazy from rke2_acceptance.cluster.queries.requests import Result
+lazy from rke2_acceptance.components.nodes.setting_keys import ConfigValues
 
 _MAX_PROBED_SERVERS: Final = 5
 _MAX_READ_SERVERS: Final = 3

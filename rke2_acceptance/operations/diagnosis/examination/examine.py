@@ -1,10 +1,9 @@
 """Examines several nodes at once, in shared rounds of requests."""
 
-from __future__ import annotations
-
+from collections.abc import Callable, Iterable
 from datetime import UTC, datetime
 from functools import partial
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from msgspec.structs import replace
 
@@ -19,14 +18,10 @@ from rke2_acceptance.operations.diagnosis.examination.evidence import query_evid
 from rke2_acceptance.operations.diagnosis.examination.explain import explain_node, summarize_reason
 from rke2_acceptance.operations.diagnosis.examination.other_end import list_mentioned_nodes
 from rke2_acceptance.records.applylog.explanations import Explanation
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable
-
-    from rke2_acceptance.cluster.inventory.cluster import Cluster, Node
-    from rke2_acceptance.cluster.queries.known_causes import Topic
-    from rke2_acceptance.cluster.queries.requests import Client
-    from rke2_acceptance.operations.diagnosis.examination.evidence import Evidence, NodeState
+lazy from rke2_acceptance.cluster.inventory.cluster import Cluster, Node
+lazy from rke2_acceptance.cluster.queries.known_causes import Topic
+lazy from rke2_acceptance.cluster.queries.requests import Client
+lazy from rke2_acceptance.operations.diagnosis.examination.evidence import Evidence, NodeState
 
 MAX_NODES: Final = 5
 """The most nodes that are examined together. Many failed nodes usually share their cause."""

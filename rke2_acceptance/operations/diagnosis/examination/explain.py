@@ -4,11 +4,10 @@ An explanation is stored beside the findings, and never enters a finding's `symp
 log therefore cannot change a verdict, a waiver or a roll's decision.
 """
 
-from __future__ import annotations
-
 import re
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from rke2_acceptance.cluster.inventory.cluster import Role
 from rke2_acceptance.cluster.queries.findings import Finding, Fix, reword, split_into_findings
@@ -41,13 +40,9 @@ from rke2_acceptance.operations.diagnosis.examination.reduction import (
 )
 from rke2_acceptance.operations.diagnosis.step_rules import Situation, filter_repair
 from rke2_acceptance.records.applylog.explanations import Explanation
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator, Mapping, Sequence
-
-    from rke2_acceptance.cluster.inventory.cluster import Node
-    from rke2_acceptance.operations.diagnosis.examination.evidence import Evidence
-    from rke2_acceptance.operations.diagnosis.examination.reduction import DecisiveLine
+lazy from rke2_acceptance.cluster.inventory.cluster import Node
+lazy from rke2_acceptance.operations.diagnosis.examination.evidence import Evidence
+lazy from rke2_acceptance.operations.diagnosis.examination.reduction import DecisiveLine
 
 NO_CAUSE: Final = "the logs do not show the cause"
 _MAX_VIOLATIONS: Final = 3

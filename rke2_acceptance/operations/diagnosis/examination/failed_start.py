@@ -4,11 +4,10 @@ systemd restarts RKE2 every few seconds for ever, so its unit stays `activating`
 This reads only the unit and its journal, which is little enough for the waits of a recovery.
 """
 
-from __future__ import annotations
-
 import re
+from collections.abc import Sequence
 from dataclasses import dataclass, replace
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from rke2_acceptance.cluster.queries.host.units import Units
 from rke2_acceptance.cluster.queries.known_causes import Log
@@ -22,12 +21,8 @@ from rke2_acceptance.operations.diagnosis.examination.reduction import (
     find_last_exit,
     parse_lines,
 )
-
-if TYPE_CHECKING:
-    from collections.abc import Sequence
-
-    from rke2_acceptance.cluster.inventory.cluster import Node
-    from rke2_acceptance.components.nodes.journal import LogEntry
+lazy from rke2_acceptance.cluster.inventory.cluster import Node
+lazy from rke2_acceptance.components.nodes.journal import LogEntry
 
 LOOP_RESTARTS: Final = 3
 """A joining server may exit once or twice while etcd admits it."""

@@ -3,10 +3,9 @@
 Each fault becomes a finding. Its `symptom_of` has the id of the deeper fault that leads to it.
 """
 
-from __future__ import annotations
-
+from collections.abc import Container, Iterable, Sequence
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from rke2_acceptance.cluster.inventory.cluster import Role
 from rke2_acceptance.cluster.inventory.parts import Part
@@ -49,14 +48,10 @@ from rke2_acceptance.operations.diagnosis.examination.host_faults import (
     query_gateway_fault,
 )
 from rke2_acceptance.operations.diagnosis.examination.log_reader import format_log_command
-
-if TYPE_CHECKING:
-    from collections.abc import Container, Iterable, Sequence
-
-    from rke2_acceptance.cluster.inventory.cluster import Cluster, Node
-    from rke2_acceptance.cluster.queries.context import Context
-    from rke2_acceptance.cluster.queries.kube.pods import PodList
-    from rke2_acceptance.cluster.queries.query import Query
+lazy from rke2_acceptance.cluster.inventory.cluster import Cluster, Node
+lazy from rke2_acceptance.cluster.queries.context import Context
+lazy from rke2_acceptance.cluster.queries.kube.pods import PodList
+lazy from rke2_acceptance.cluster.queries.query import Query
 
 MAX_WORKERS: Final = 10
 """The most workers that are contacted for each reason. Many that fail usually share their cause."""

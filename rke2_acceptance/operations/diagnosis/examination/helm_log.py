@@ -4,26 +4,21 @@ The Helm controller replaces such a Job as soon as it completes, so each log exi
 seconds. The only other copy of the error is among the release's contents, which are never read.
 """
 
-from __future__ import annotations
-
 import re
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Final
+from datetime import datetime
+from typing import Final
 
 from rke2_acceptance.cluster.queries.kube.pods import summarize_pods
 from rke2_acceptance.cluster.queries.secrets import without_traceback
 from rke2_acceptance.operations.diagnosis.examination.object_reader import LogIsGoneError
-
-if TYPE_CHECKING:
-    from datetime import datetime
-
-    from rke2_acceptance.cluster.queries.kube.model import Reference
-    from rke2_acceptance.cluster.queries.kube.pod_model import ContainerStatus, PodObject
-    from rke2_acceptance.cluster.queries.kube.workloads import Job
-    from rke2_acceptance.operations.diagnosis.examination.object_reader import (
-        ContainerLog,
-        ObjectReader,
-    )
+lazy from rke2_acceptance.cluster.queries.kube.model import Reference
+lazy from rke2_acceptance.cluster.queries.kube.pod_model import ContainerStatus, PodObject
+lazy from rke2_acceptance.cluster.queries.kube.workloads import Job
+lazy from rke2_acceptance.operations.diagnosis.examination.object_reader import (
+    ContainerLog,
+    ObjectReader,
+)
 
 _HELM_ERROR: Final = re.compile(r"(?m)^Error: (?:UPGRADE|INSTALLATION) FAILED")
 _GAVE_UP: Final = "does not match expected revision"

@@ -1,10 +1,9 @@
 """Applies the host rules to a failed node, and finds what differs from a stock host."""
 
-from __future__ import annotations
-
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from rke2_acceptance.cluster.queries.findings import Finding, Level
 from rke2_acceptance.cluster.queries.known_causes import get_cause
@@ -17,15 +16,11 @@ from rke2_acceptance.components.nodes.start_rules.host_rules import (
 )
 from rke2_acceptance.components.nodes.startup import Startup, StartupSettings
 from rke2_acceptance.operations.diagnosis.premises import get_host_premises
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator, Mapping, Sequence
-
-    from rke2_acceptance.cluster.inventory.cluster import Node
-    from rke2_acceptance.cluster.queries.context import Context
-    from rke2_acceptance.cluster.queries.query import Query
-    from rke2_acceptance.common.findings.repairs import Premise
-    from rke2_acceptance.components.nodes.start_rules.host import Host
+lazy from rke2_acceptance.cluster.inventory.cluster import Node
+lazy from rke2_acceptance.cluster.queries.context import Context
+lazy from rke2_acceptance.cluster.queries.query import Query
+lazy from rke2_acceptance.common.findings.repairs import Premise
+lazy from rke2_acceptance.components.nodes.start_rules.host import Host
 
 _HARMFUL_AFTER_START: Final = {"read-only", "execution-denied", "port-in-use", "localhost-unknown"}
 """The rules that also explain a failure of a node on which RKE2 has finished starting."""

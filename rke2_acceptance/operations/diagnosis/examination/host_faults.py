@@ -1,9 +1,5 @@
 """Findings for a gateway that is down, and for hosts that are silent, rebuilt or renamed."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
-
 from rke2_acceptance.cluster.queries.finding_codes import FindingCode
 from rke2_acceptance.cluster.queries.findings import Diagnose, Finding, Fix, split_into_findings
 from rke2_acceptance.cluster.queries.host.forwarding import (
@@ -21,12 +17,10 @@ from rke2_acceptance.cluster.queries.results import (
 from rke2_acceptance.common.findings.causes import Cause
 from rke2_acceptance.common.findings.repairs import Effect
 from rke2_acceptance.components.nodes.unlisted import list_alias_diagnoses, list_alias_repairs
-
-if TYPE_CHECKING:
-    from rke2_acceptance.cluster.inventory.cluster import Gateway, Node
-    from rke2_acceptance.cluster.queries.context import Context
-    from rke2_acceptance.cluster.queries.kube.nodes import RegisteredNode
-    from rke2_acceptance.cluster.queries.query import Query
+lazy from rke2_acceptance.cluster.inventory.cluster import Gateway, Node
+lazy from rke2_acceptance.cluster.queries.context import Context
+lazy from rke2_acceptance.cluster.queries.kube.nodes import RegisteredNode
+lazy from rke2_acceptance.cluster.queries.query import Query
 
 
 def query_gateway_fault(ctx: Context, gateway: Gateway) -> Query[Finding | None]:

@@ -4,10 +4,9 @@ Nothing says that such a line is an error message. It can be any output of the p
 credential that redaction does not recognize, so only its ordinary words are kept.
 """
 
-from __future__ import annotations
-
 import re
-from typing import TYPE_CHECKING, Final
+from collections.abc import Sequence
+from typing import Final
 
 from rke2_acceptance.cluster.queries.secrets import without_traceback
 from rke2_acceptance.operations.diagnosis.examination.pod_reduction import (
@@ -19,9 +18,6 @@ from rke2_acceptance.operations.diagnosis.examination.reduction import (
     Strength,
     format_quote,
 )
-
-if TYPE_CHECKING:
-    from collections.abc import Sequence
 
 _MASK: Final = "…"
 _MIN_WORDS: Final = 2

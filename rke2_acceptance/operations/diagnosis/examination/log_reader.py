@@ -1,12 +1,10 @@
 """Reads the end of each log of a node. The results are never recorded, as they may hold secrets."""
 
-from __future__ import annotations
-
 import re
 from contextlib import suppress
 from dataclasses import replace
 from datetime import datetime
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from rke2_acceptance.cluster.inventory.cluster import Role
 from rke2_acceptance.cluster.queries.host.units import get_rke2_unit_name
@@ -18,10 +16,8 @@ from rke2_acceptance.cluster.transport.adaptation import DATA_DIR
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.components.nodes.journal import LogEntry, parse_journal, parse_pod_log
 from rke2_acceptance.components.nodes.private_files import build_root_request
-
-if TYPE_CHECKING:
-    from rke2_acceptance.cluster.inventory.cluster import Cluster, Node
-    from rke2_acceptance.cluster.queries.requests import Result
+lazy from rke2_acceptance.cluster.inventory.cluster import Cluster, Node
+lazy from rke2_acceptance.cluster.queries.requests import Result
 
 MAX_JOURNAL_BYTES: Final = 1024 * 1024
 MAX_FILE_BYTES: Final = 256 * 1024

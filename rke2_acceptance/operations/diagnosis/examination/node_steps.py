@@ -1,9 +1,7 @@
 """Examines a node through the API: its events, its taints and the pods of its network."""
 
-from __future__ import annotations
-
 import re
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from rke2_acceptance.cluster.queries.findings import Fix
 from rke2_acceptance.cluster.queries.kube.model import Reference
@@ -22,12 +20,10 @@ from rke2_acceptance.operations.diagnosis.examination.steps import (
 )
 from rke2_acceptance.operations.diagnosis.examination.subjects import Kind, Subject
 from rke2_acceptance.operations.diagnosis.sandboxes import CNI_AGENT, MULTUS
-
-if TYPE_CHECKING:
-    from rke2_acceptance.cluster.queries.kube.nodes import RegisteredNode
-    from rke2_acceptance.cluster.queries.kube.pod_model import SchedulingRules
-    from rke2_acceptance.cluster.queries.kube.pods import PodSummary
-    from rke2_acceptance.operations.diagnosis.examination.object_reader import ObjectReader
+lazy from rke2_acceptance.cluster.queries.kube.nodes import RegisteredNode
+lazy from rke2_acceptance.cluster.queries.kube.pod_model import SchedulingRules
+lazy from rke2_acceptance.cluster.queries.kube.pods import PodSummary
+lazy from rke2_acceptance.operations.diagnosis.examination.object_reader import ObjectReader
 
 KUBE_PROXY: Final = re.compile(r"kube-system/kube-proxy(-.*)?")
 _CLOUD_TAINT: Final = "node.cloudprovider.kubernetes.io/uninitialized"

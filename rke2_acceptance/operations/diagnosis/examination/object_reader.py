@@ -4,15 +4,14 @@ Everything is a GET request to the API, except a node's journal and the log of a
 is unreachable. Neither a log nor a list of events is stored as evidence.
 """
 
-from __future__ import annotations
-
 import re
+from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass, field
 from fnmatch import fnmatchcase
 from functools import cached_property
 from time import sleep
-from typing import TYPE_CHECKING, Final, cast
+from typing import Final, cast
 from urllib.parse import quote, urlencode
 
 from rke2_acceptance.cluster.inventory.parts import Part
@@ -35,17 +34,13 @@ from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.components.argocd.cli import get_argocd_namespace
 from rke2_acceptance.components.nodes.journal import parse_pod_log
 from rke2_acceptance.operations.diagnosis.examination.log_reader import split_lines
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator
-
-    from rke2_acceptance.cluster.inventory.cluster import Cluster
-    from rke2_acceptance.cluster.queries.context import Context
-    from rke2_acceptance.cluster.queries.kube.model import Object, Reference
-    from rke2_acceptance.cluster.queries.kube.pod_model import ContainerStatus
-    from rke2_acceptance.cluster.queries.kube.pods import PodSummary
-    from rke2_acceptance.cluster.queries.prefetch import BatchClient
-    from rke2_acceptance.cluster.queries.requests import Request, Result
+lazy from rke2_acceptance.cluster.inventory.cluster import Cluster
+lazy from rke2_acceptance.cluster.queries.context import Context
+lazy from rke2_acceptance.cluster.queries.kube.model import Object, Reference
+lazy from rke2_acceptance.cluster.queries.kube.pod_model import ContainerStatus
+lazy from rke2_acceptance.cluster.queries.kube.pods import PodSummary
+lazy from rke2_acceptance.cluster.queries.prefetch import BatchClient
+lazy from rke2_acceptance.cluster.queries.requests import Request, Result
 
 MAX_REQUESTS_PER_CHECK: Final = 30
 """One check with many failures must leave some requests for the later checks."""

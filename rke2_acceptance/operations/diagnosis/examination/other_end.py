@@ -1,11 +1,10 @@
 """Reads the servers' end of a failed node's connections, where a refusal has its reason."""
 
-from __future__ import annotations
-
 import re
+from collections.abc import Iterable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Final, cast
+from typing import Final, cast
 
 from rke2_acceptance.cluster.queries.findings import Fix
 from rke2_acceptance.cluster.queries.host.tcp import Ports, TcpResult
@@ -21,16 +20,12 @@ from rke2_acceptance.operations.diagnosis.examination.advice import Suspicion, i
 from rke2_acceptance.operations.diagnosis.examination.log_reader import build_log_requests, read_log
 from rke2_acceptance.operations.diagnosis.examination.pod_reduction import reduce_errors
 from rke2_acceptance.operations.diagnosis.examination.reduction import parse_lines
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable, Mapping, Sequence
-
-    from rke2_acceptance.cluster.inventory.cluster import Cluster, Node
-    from rke2_acceptance.cluster.queries.context import Context
-    from rke2_acceptance.cluster.queries.query import Query
-    from rke2_acceptance.cluster.queries.requests import Result
-    from rke2_acceptance.components.nodes.journal import LogEntry
-    from rke2_acceptance.operations.diagnosis.examination.reduction import DecisiveLine
+lazy from rke2_acceptance.cluster.inventory.cluster import Cluster, Node
+lazy from rke2_acceptance.cluster.queries.context import Context
+lazy from rke2_acceptance.cluster.queries.query import Query
+lazy from rke2_acceptance.cluster.queries.requests import Result
+lazy from rke2_acceptance.components.nodes.journal import LogEntry
+lazy from rke2_acceptance.operations.diagnosis.examination.reduction import DecisiveLine
 
 _RECENT_SECONDS: Final = 300
 _REFUSAL: Final = re.compile(

@@ -1,10 +1,9 @@
 """Measures whether a disruptive repair for the error of a pod is safe."""
 
-from __future__ import annotations
-
 import re
+from collections.abc import Callable
 from ipaddress import ip_address, ip_network
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from rke2_acceptance.cluster.queries.kube.workloads import HELM_JOB_PREFIX
 from rke2_acceptance.cluster.queries.results import ParseError
@@ -15,13 +14,9 @@ from rke2_acceptance.operations.diagnosis.sandboxes import (
     are_replaceable,
     select_cni_pods,
 )
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    from rke2_acceptance.cluster.queries.kube.pods import PodSummary
-    from rke2_acceptance.operations.diagnosis.examination.object_reader import ObjectReader
-    from rke2_acceptance.operations.diagnosis.examination.steps import Step
+lazy from rke2_acceptance.cluster.queries.kube.pods import PodSummary
+lazy from rke2_acceptance.operations.diagnosis.examination.object_reader import ObjectReader
+lazy from rke2_acceptance.operations.diagnosis.examination.steps import Step
 
 _ADDRESS_RANGE: Final = re.compile(r"available in range set: ([\da-f.:]+)-")
 _RESERVED_ADDRESSES: Final = 3

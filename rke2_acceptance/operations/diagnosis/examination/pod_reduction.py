@@ -1,14 +1,13 @@
 """Reduces pods' logs, Kubernetes' messages and a running unit's journal to their decisive lines."""
 
-from __future__ import annotations
-
 import json
 import re
+from collections.abc import Collection, Iterator, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from datetime import datetime, timedelta
 from itertools import takewhile
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from rke2_acceptance.cluster.queries.known_causes import Log, Topic, load_known_lines
 from rke2_acceptance.cluster.queries.log_lines import LogLevel, LogLine, parse_log_line
@@ -32,14 +31,10 @@ from rke2_acceptance.operations.diagnosis.examination.reduction import (
     parse_lines,
     select_causes,
 )
-
-if TYPE_CHECKING:
-    from collections.abc import Collection, Iterator, Sequence
-
-    from rke2_acceptance.cluster.queries.known_causes import KnownCause
-    from rke2_acceptance.cluster.queries.kube.pod_model import StateDetails
-    from rke2_acceptance.components.nodes.journal import LogEntry
-    from rke2_acceptance.operations.diagnosis.examination.reduction import DecisiveLine, Line
+lazy from rke2_acceptance.cluster.queries.known_causes import KnownCause
+lazy from rke2_acceptance.cluster.queries.kube.pod_model import StateDetails
+lazy from rke2_acceptance.components.nodes.journal import LogEntry
+lazy from rke2_acceptance.operations.diagnosis.examination.reduction import DecisiveLine, Line
 
 _MAX_QUOTES: Final = 2
 _MAX_LINES: Final = 1000

@@ -1,11 +1,10 @@
 """Examines a pod: why it has no node, why its containers do not start, or why they fail."""
 
-from __future__ import annotations
-
 import re
+from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from datetime import timedelta
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from rke2_acceptance.cluster.queries.findings import Fix
 from rke2_acceptance.cluster.queries.known_causes import Log
@@ -62,15 +61,11 @@ from rke2_acceptance.operations.diagnosis.examination.storage_steps import (
 from rke2_acceptance.operations.diagnosis.examination.subjects import Kind, Subject
 from rke2_acceptance.operations.diagnosis.sandboxes import CNI_AGENT, CREATING_REASONS
 from rke2_acceptance.operations.diagnosis.state_rules import list_nodes_without_proxy
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator, Sequence
-
-    from rke2_acceptance.cluster.queries.kube.events import Event
-    from rke2_acceptance.cluster.queries.kube.pod_model import ContainerStatus, StateDetails
-    from rke2_acceptance.cluster.queries.kube.pods import PodSummary
-    from rke2_acceptance.operations.diagnosis.examination.object_reader import ObjectReader
-    from rke2_acceptance.operations.diagnosis.examination.reduction import DecisiveLine
+lazy from rke2_acceptance.cluster.queries.kube.events import Event
+lazy from rke2_acceptance.cluster.queries.kube.pod_model import ContainerStatus, StateDetails
+lazy from rke2_acceptance.cluster.queries.kube.pods import PodSummary
+lazy from rke2_acceptance.operations.diagnosis.examination.object_reader import ObjectReader
+lazy from rke2_acceptance.operations.diagnosis.examination.reduction import DecisiveLine
 
 _MAX_CONTAINERS: Final = 3
 _MAX_QUOTES: Final = 3

@@ -4,11 +4,10 @@ A program that hangs does not exit with an error. It retries, and often logs eac
 information. Working programs log such lines too, so they are never given a cause or a repair.
 """
 
-from __future__ import annotations
-
 import re
 from collections import Counter
-from typing import TYPE_CHECKING, Final
+from collections.abc import Collection, Mapping, Sequence
+from typing import Final
 
 from rke2_acceptance.cluster.queries.known_causes import Log
 from rke2_acceptance.cluster.queries.log_lines import LogLevel
@@ -25,12 +24,8 @@ from rke2_acceptance.operations.diagnosis.examination.reduction import (
     select_since_progress,
     select_since_start,
 )
-
-if TYPE_CHECKING:
-    from collections.abc import Collection, Mapping, Sequence
-
-    from rke2_acceptance.components.nodes.journal import LogEntry
-    from rke2_acceptance.operations.diagnosis.examination.reduction import Line
+lazy from rke2_acceptance.components.nodes.journal import LogEntry
+lazy from rke2_acceptance.operations.diagnosis.examination.reduction import Line
 
 _HANG_WORD: Final = re.compile(
     r"timed out|deadline ?exceeded|(i/o|handshake) timeout|timeout (exceeded|expired|waiting)"

@@ -5,13 +5,12 @@ Those about other objects are never quoted, and neither are those that are over.
 depends on the catalogue of causes.
 """
 
-from __future__ import annotations
-
 import re
 from collections import Counter
+from collections.abc import Collection, Iterable, Sequence
 from dataclasses import dataclass, replace
 from itertools import dropwhile, takewhile
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from rke2_acceptance.cluster.queries.known_causes import Log, load_known_lines
 from rke2_acceptance.cluster.queries.log_lines import LogLevel, LogLine
@@ -32,12 +31,8 @@ from rke2_acceptance.operations.diagnosis.examination.reduction import (
     build_line,
     parse_lines,
 )
-
-if TYPE_CHECKING:
-    from collections.abc import Collection, Iterable, Sequence
-
-    from rke2_acceptance.components.nodes.journal import LogEntry
-    from rke2_acceptance.operations.diagnosis.examination.reduction import DecisiveLine, Line
+lazy from rke2_acceptance.components.nodes.journal import LogEntry
+lazy from rke2_acceptance.operations.diagnosis.examination.reduction import DecisiveLine, Line
 
 _OBJECT: Final = re.compile(
     r"\b(?:app(?:lication|-qualified-name)?|pvc?|claim|volume(?:attachment|_?id)?|key|object|req-id"

@@ -1,10 +1,9 @@
 """What is found out about one subject, and which other subjects its errors point to."""
 
-from __future__ import annotations
-
 import re
+from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from rke2_acceptance.cluster.queries.known_causes import Log
 from rke2_acceptance.cluster.queries.kube.workloads import HELM_JOB_PREFIX, Job
@@ -14,17 +13,13 @@ from rke2_acceptance.operations.diagnosis.examination.explain import summarize_r
 from rke2_acceptance.operations.diagnosis.examination.pod_reduction import reduce_messages
 from rke2_acceptance.operations.diagnosis.examination.reduction import Strength
 from rke2_acceptance.operations.diagnosis.examination.subjects import Kind, Subject, is_broken
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator, Sequence
-
-    from rke2_acceptance.cluster.queries.findings import Fix
-    from rke2_acceptance.cluster.queries.kube.events import Event
-    from rke2_acceptance.cluster.queries.kube.model import Reference
-    from rke2_acceptance.cluster.queries.kube.pods import PodSummary
-    from rke2_acceptance.common.findings.repairs import Precondition
-    from rke2_acceptance.operations.diagnosis.examination.object_reader import ObjectReader
-    from rke2_acceptance.operations.diagnosis.examination.reduction import DecisiveLine
+lazy from rke2_acceptance.cluster.queries.findings import Fix
+lazy from rke2_acceptance.cluster.queries.kube.events import Event
+lazy from rke2_acceptance.cluster.queries.kube.model import Reference
+lazy from rke2_acceptance.cluster.queries.kube.pods import PodSummary
+lazy from rke2_acceptance.common.findings.repairs import Precondition
+lazy from rke2_acceptance.operations.diagnosis.examination.object_reader import ObjectReader
+lazy from rke2_acceptance.operations.diagnosis.examination.reduction import DecisiveLine
 
 _SERVICE_HOST: Final = re.compile(r"//([a-z0-9-]{1,63})\.([a-z0-9-]{1,63})\.svc\b")
 _DNS_ERROR: Final = re.compile(

@@ -1,10 +1,9 @@
 """Examines claims and volume attachments, and follows them to their storage driver."""
 
-from __future__ import annotations
-
 import re
+from collections.abc import Iterator, Sequence
 from contextlib import suppress
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from rke2_acceptance.cluster.queries.kube.storage import (
     Claim,
@@ -27,12 +26,8 @@ from rke2_acceptance.operations.diagnosis.examination.steps import (
     list_warnings,
 )
 from rke2_acceptance.operations.diagnosis.examination.subjects import Kind, Subject
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator, Sequence
-
-    from rke2_acceptance.cluster.queries.kube.pods import PodSummary
-    from rke2_acceptance.operations.diagnosis.examination.object_reader import ObjectReader
+lazy from rke2_acceptance.cluster.queries.kube.pods import PodSummary
+lazy from rke2_acceptance.operations.diagnosis.examination.object_reader import ObjectReader
 
 SIDECAR: Final = re.compile(r"csi-(attach|provision|resiz|snapshott)er|.*registrar|liveness.*")
 _GENERIC_WORDS: Final = frozenset(

@@ -1,16 +1,12 @@
 """Lists the subjects of a finding, so that they can be examined."""
 
-from __future__ import annotations
-
 import re
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from rke2_acceptance.cluster.queries.subjects import Kind, Subject
 from rke2_acceptance.records.applylog.explanations import get_health_code
-
-if TYPE_CHECKING:
-    from rke2_acceptance.cluster.queries.findings import Finding
-    from rke2_acceptance.cluster.queries.kube.pods import PodSummary
+lazy from rke2_acceptance.cluster.queries.findings import Finding
+lazy from rke2_acceptance.cluster.queries.kube.pods import PodSummary
 
 __all__ = ["Kind", "Subject", "is_broken", "list_subjects"]
 

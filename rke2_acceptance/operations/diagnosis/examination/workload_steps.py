@@ -1,10 +1,7 @@
 """Examines controllers, Jobs and charts, and follows Services and APIServices to their pods."""
 
-from __future__ import annotations
-
 import re
 from itertools import takewhile
-from typing import TYPE_CHECKING
 
 from rke2_acceptance.cluster.queries.findings import Fix
 from rke2_acceptance.cluster.queries.kube.custom_resources import HelmChart
@@ -43,12 +40,10 @@ from rke2_acceptance.operations.diagnosis.examination.steps import (
 )
 from rke2_acceptance.operations.diagnosis.examination.subjects import Kind, Subject
 from rke2_acceptance.operations.diagnosis.sandboxes import CNI_AGENT
-
-if TYPE_CHECKING:
-    from rke2_acceptance.cluster.queries.kube.model import Object
-    from rke2_acceptance.cluster.queries.kube.pods import PodSummary
-    from rke2_acceptance.cluster.queries.kube.workloads import Workload
-    from rke2_acceptance.operations.diagnosis.examination.object_reader import ObjectReader
+lazy from rke2_acceptance.cluster.queries.kube.model import Object
+lazy from rke2_acceptance.cluster.queries.kube.pods import PodSummary
+lazy from rke2_acceptance.cluster.queries.kube.workloads import Workload
+lazy from rke2_acceptance.operations.diagnosis.examination.object_reader import ObjectReader
 
 
 def examine_workload(reader: ObjectReader, name: str) -> Step | None:

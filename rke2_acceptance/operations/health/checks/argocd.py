@@ -1,10 +1,10 @@
 """H27: Argo CD keeps every Application synced and healthy."""
 
-from __future__ import annotations
-
 import shlex
+from collections.abc import Iterator
+from datetime import datetime
 from functools import partial
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from rke2_acceptance.cluster.inventory.parts import Part
 from rke2_acceptance.cluster.queries.context import Measurement
@@ -29,15 +29,10 @@ from rke2_acceptance.components.argocd.cli import (
 )
 from rke2_acceptance.components.argocd.comparison_errors import advise_refresh
 from rke2_acceptance.operations.diagnosis.causes import API_CAUSE, ETCD_NOSPACE_CAUSE
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
-    from datetime import datetime
-
-    from rke2_acceptance.cluster.inventory.cluster import Cluster
-    from rke2_acceptance.cluster.queries.json_models import JsonObject
-    from rke2_acceptance.components.argocd.application import Application
-    from rke2_acceptance.operations.health.context import HealthContext
+lazy from rke2_acceptance.cluster.inventory.cluster import Cluster
+lazy from rke2_acceptance.cluster.queries.json_models import JsonObject
+lazy from rke2_acceptance.components.argocd.application import Application
+lazy from rke2_acceptance.operations.health.context import HealthContext
 
 _INSTALLED: Final = "argocd installed"
 """The key of the fact that records that an earlier run found Argo CD in this cluster."""

@@ -1,9 +1,8 @@
 """H33 and H36: the cluster has capacity to spare, and deleted namespaces disappear."""
 
-from __future__ import annotations
-
 from collections import Counter
-from typing import TYPE_CHECKING, Any, Final
+from collections.abc import Iterator
+from typing import Any, Final
 
 from rke2_acceptance.cluster.queries.context import Measurement, node_cause
 from rke2_acceptance.cluster.queries.findings import Finding, Level, Urgency
@@ -24,11 +23,7 @@ from rke2_acceptance.operations.health.api_findings import (
     needs_api,
     seconds_since,
 )
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
-
-    from rke2_acceptance.operations.health.context import HealthContext
+lazy from rke2_acceptance.operations.health.context import HealthContext
 
 _MAX_LISTED: Final = 5
 

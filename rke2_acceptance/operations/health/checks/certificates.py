@@ -1,11 +1,10 @@
 """H1 to H4: no certificate is about to expire."""
 
-from __future__ import annotations
-
 import shlex
+from collections.abc import Callable, Iterator, Mapping
 from contextlib import suppress
 from datetime import datetime, timedelta
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from rke2_acceptance.cluster.inventory.access import Rke2Paths
 from rke2_acceptance.cluster.inventory.cluster import Role
@@ -42,14 +41,10 @@ from rke2_acceptance.operations.diagnosis.causes import API_CAUSE
 from rke2_acceptance.operations.health import certificate_events
 from rke2_acceptance.operations.health.api_findings import leave_out_if_forbidden, needs_api
 from rke2_acceptance.procedures.rolls.version import parse_kubernetes_version
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator, Mapping
-
-    from rke2_acceptance.cluster.inventory.cluster import Node
-    from rke2_acceptance.cluster.queries.kube.nodes import RegisteredNode
-    from rke2_acceptance.operations.health.certificate_events import ReportedCertificate
-    from rke2_acceptance.operations.health.context import HealthContext
+lazy from rke2_acceptance.cluster.inventory.cluster import Node
+lazy from rke2_acceptance.cluster.queries.kube.nodes import RegisteredNode
+lazy from rke2_acceptance.operations.health.certificate_events import ReportedCertificate
+lazy from rke2_acceptance.operations.health.context import HealthContext
 
 # A start of RKE2 renews the certificates that expire within this time. It grew in May 2025.
 _RENEWAL_PERIOD: Final = timedelta(days=120)

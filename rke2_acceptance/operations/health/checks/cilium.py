@@ -1,11 +1,10 @@
 """H25 and H26: Cilium runs and connects all nodes, and Hubble loses no events."""
 
-from __future__ import annotations
-
 import re
+from collections.abc import Collection, Iterable, Iterator, Mapping
 from ipaddress import ip_network
 from itertools import pairwise
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
 from rke2_acceptance.cluster.inventory.parts import Cni, Part
 from rke2_acceptance.cluster.queries.context import Measurement, node_cause
@@ -51,16 +50,12 @@ from rke2_acceptance.components.cilium.status import (
 from rke2_acceptance.operations.diagnosis.causes import API_CAUSE
 from rke2_acceptance.operations.health.checks import workloads
 from rke2_acceptance.procedures.rolls.rules import list_nodes_in_transition
-
-if TYPE_CHECKING:
-    from collections.abc import Collection, Iterable, Iterator, Mapping
-
-    from rke2_acceptance.cluster.inventory.cluster import Cluster, Node
-    from rke2_acceptance.cluster.queries.kube.model import Reference
-    from rke2_acceptance.cluster.queries.kube.pods import Pod
-    from rke2_acceptance.components.cilium.health import EndpointProbe
-    from rke2_acceptance.components.cilium.status import CiliumStatusReport, ReportedProblems
-    from rke2_acceptance.operations.health.context import HealthContext
+lazy from rke2_acceptance.cluster.inventory.cluster import Cluster, Node
+lazy from rke2_acceptance.cluster.queries.kube.model import Reference
+lazy from rke2_acceptance.cluster.queries.kube.pods import Pod
+lazy from rke2_acceptance.components.cilium.health import EndpointProbe
+lazy from rke2_acceptance.components.cilium.status import CiliumStatusReport, ReportedProblems
+lazy from rke2_acceptance.operations.health.context import HealthContext
 
 _CONFIG_PATH: Final = "/api/v1/namespaces/kube-system/configmaps/cilium-config"
 # Multus and kube-router are left out, because they are commonly run together with Cilium.

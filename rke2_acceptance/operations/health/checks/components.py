@@ -1,10 +1,9 @@
 """H34 and H35: the kubelets and the API servers respond, and their own metrics show no trouble."""
 
-from __future__ import annotations
-
 import re
+from collections.abc import Iterator
 from dataclasses import replace
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from rke2_acceptance.cluster.inventory.access import not_checked_because
 from rke2_acceptance.cluster.inventory.parts import Part
@@ -49,14 +48,10 @@ from rke2_acceptance.operations.health.rates import (
     measure_process_growth,
     measure_share,
 )
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
-
-    from rke2_acceptance.cluster.inventory.cluster import Cluster, Node
-    from rke2_acceptance.cluster.queries.kube.pods import PodSummary
-    from rke2_acceptance.cluster.queries.requests import Request, Result
-    from rke2_acceptance.operations.health.context import HealthContext
+lazy from rke2_acceptance.cluster.inventory.cluster import Cluster, Node
+lazy from rke2_acceptance.cluster.queries.kube.pods import PodSummary
+lazy from rke2_acceptance.cluster.queries.requests import Request, Result
+lazy from rke2_acceptance.operations.health.context import HealthContext
 
 # An API server answers every probe with 500 while it starts. H35 checks its readiness separately.
 _SERVER_ERROR: Final = r'^(?!.*\bsubresource="/(?:readyz|livez|healthz)).*\bcode="5\d\d"'

@@ -1,9 +1,7 @@
 """H13: RKE2's unit and configuration have no problem that goes unnoticed while it runs."""
 
-from __future__ import annotations
-
+from collections.abc import Iterator
 from contextlib import suppress
-from typing import TYPE_CHECKING
 
 from rke2_acceptance.cluster.inventory.cluster import Role
 from rke2_acceptance.cluster.queries.context import node_cause
@@ -28,14 +26,10 @@ from rke2_acceptance.components.nodes.startup import Startup, check_ignored_keys
 from rke2_acceptance.components.nodes.yaml_file import InvalidFileError
 from rke2_acceptance.operations.diagnosis.causes import API_CAUSE
 from rke2_acceptance.operations.disruption.settings import find_running_settings
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
-
-    from rke2_acceptance.cluster.inventory.cluster import Node
-    from rke2_acceptance.components.nodes.setting_keys import ConfigValues
-    from rke2_acceptance.components.nodes.startup import StartupSettings
-    from rke2_acceptance.operations.health.context import HealthContext
+lazy from rke2_acceptance.cluster.inventory.cluster import Node
+lazy from rke2_acceptance.components.nodes.setting_keys import ConfigValues
+lazy from rke2_acceptance.components.nodes.startup import StartupSettings
+lazy from rke2_acceptance.operations.health.context import HealthContext
 
 
 def check_configuration(ctx: HealthContext, node: Node) -> Iterator[Finding]:

@@ -1,10 +1,9 @@
 """H18, H21 and H22: the leaders are working, and so is everything that the API server calls."""
 
-from __future__ import annotations
-
 from base64 import b64decode
+from collections.abc import Iterable, Iterator
 from datetime import timedelta
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from rke2_acceptance.cluster.queries.context import Measurement, node_cause
 from rke2_acceptance.cluster.queries.findings import Finding, Fix, Level, Urgency
@@ -37,12 +36,8 @@ from rke2_acceptance.operations.health.api_findings import (
 )
 from rke2_acceptance.operations.health.checks.webhook_calls import check_calls
 from rke2_acceptance.operations.health.leases import get_read_time, observe_renewals
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator
-
-    from rke2_acceptance.cluster.queries.kube.model import Reference
-    from rke2_acceptance.operations.health.context import HealthContext
+lazy from rke2_acceptance.cluster.queries.kube.model import Reference
+lazy from rke2_acceptance.operations.health.context import HealthContext
 
 # A CA that lives for less than cert-manager's default of 90 days is renewed later than the limit
 # assumes. KubeVirt, for example, renews its CA of 7 days when a fifth of that time is left.

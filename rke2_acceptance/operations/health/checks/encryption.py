@@ -1,9 +1,8 @@
 """H29: every API server encrypts Secrets at rest, with its configured provider."""
 
-from __future__ import annotations
-
+from collections.abc import Iterator
 from contextlib import suppress
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from rke2_acceptance.cluster.inventory.parts import Part
 from rke2_acceptance.cluster.queries.context import Measurement, node_cause
@@ -25,11 +24,7 @@ from rke2_acceptance.operations.diagnosis.causes import (
 from rke2_acceptance.operations.health import rolls
 from rke2_acceptance.procedures.rolls.events import RollKind
 from rke2_acceptance.procedures.rolls.state import NodeStatus, Roll
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
-
-    from rke2_acceptance.operations.health.context import HealthContext
+lazy from rke2_acceptance.operations.health.context import HealthContext
 
 # RKE2 creates this Secret in every cluster, so it serves as a sample of what etcd stores.
 _SAMPLE: Final = SecretRef("kube-system", "rke2-serving")

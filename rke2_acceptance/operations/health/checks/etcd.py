@@ -1,8 +1,7 @@
 """H7 to H10: etcd has space, is fast enough, its members agree, and each etcd node has a voter."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, Final
+from collections.abc import Iterable, Iterator
+from typing import Final
 
 from rke2_acceptance.cluster.queries.context import Measurement
 from rke2_acceptance.cluster.queries.findings import Finding, Fix, Level, Urgency, declare_steps
@@ -51,14 +50,10 @@ from rke2_acceptance.operations.health.rates import (
     measure_process_growth,
     measure_share,
 )
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator
-
-    from rke2_acceptance.cluster.inventory.cluster import Node
-    from rke2_acceptance.cluster.queries.metrics import Metrics
-    from rke2_acceptance.components.etcd.status import MemberState
-    from rke2_acceptance.operations.health.context import HealthContext
+lazy from rke2_acceptance.cluster.inventory.cluster import Node
+lazy from rke2_acceptance.cluster.queries.metrics import Metrics
+lazy from rke2_acceptance.components.etcd.status import MemberState
+lazy from rke2_acceptance.operations.health.context import HealthContext
 
 _SIZE_CAUSE: Final = "etcd size"
 _MAINTENANCE: Final = (Effect.CHANGES_ETCD, Effect.CHANGES_ETCD_ITSELF)

@@ -1,8 +1,6 @@
 """H41: a node on which RKE2 is running forwards the packets of its pods."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
+from collections.abc import Iterator
 
 from rke2_acceptance.cluster.queries.findings import Finding, Urgency, declare_steps
 from rke2_acceptance.cluster.queries.host.forwarding import (
@@ -14,12 +12,8 @@ from rke2_acceptance.cluster.queries.host.units import Units
 from rke2_acceptance.cluster.queries.requests import HostCommand
 from rke2_acceptance.cluster.queries.results import require_success
 from rke2_acceptance.common.findings.repairs import Effect
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
-
-    from rke2_acceptance.cluster.inventory.cluster import Node
-    from rke2_acceptance.operations.health.context import HealthContext
+lazy from rke2_acceptance.cluster.inventory.cluster import Node
+lazy from rke2_acceptance.operations.health.context import HealthContext
 
 
 def check_forwarding(ctx: HealthContext, node: Node) -> Iterator[Finding]:

@@ -1,9 +1,8 @@
 """H37: the cluster still is what its inventory says, or what an earlier discovery saw."""
 
-from __future__ import annotations
-
+from collections.abc import Iterator
 from ipaddress import ip_address
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
 from rke2_acceptance.cluster.inventory.cluster import Role
 from rke2_acceptance.cluster.inventory.parts import Cni, Part
@@ -22,12 +21,8 @@ from rke2_acceptance.operations.health import detection
 from rke2_acceptance.operations.health.api_findings import needs_api
 from rke2_acceptance.operations.health.detection import find_shared_endpoint, read_server_settings
 from rke2_acceptance.operations.health.policy import classify_message
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
-
-    from rke2_acceptance.cluster.inventory.cluster import Cluster, Node
-    from rke2_acceptance.operations.health.context import HealthContext
+lazy from rke2_acceptance.cluster.inventory.cluster import Cluster, Node
+lazy from rke2_acceptance.operations.health.context import HealthContext
 
 # What the other checks call the loss of a part, so that it is reported once.
 _PART_CAUSES: Final = {

@@ -1,21 +1,16 @@
 """H41: the kernel has logged no recent error of a disk or a file system."""
 
-from __future__ import annotations
-
 import re
-from typing import TYPE_CHECKING, Final
+from collections.abc import Iterator
+from typing import Final
 
 from rke2_acceptance.cluster.queries.findings import Finding
 from rke2_acceptance.cluster.queries.requests import HostCommand
 from rke2_acceptance.cluster.queries.results import excerpt, require_success
 from rke2_acceptance.common.messages.text import format_first_names
 from rke2_acceptance.operations.diagnosis import causes
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
-
-    from rke2_acceptance.cluster.inventory.cluster import Node
-    from rke2_acceptance.operations.health.context import HealthContext
+lazy from rke2_acceptance.cluster.inventory.cluster import Node
+lazy from rke2_acceptance.operations.health.context import HealthContext
 
 _RECENT_ERRORS: Final = "journalctl -k -p err --since=-1h"
 _MAX_LINES: Final = 500

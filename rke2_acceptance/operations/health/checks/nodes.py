@@ -1,9 +1,9 @@
 """H16: every node is registered, Ready, schedulable and free of bad conditions."""
 
-from __future__ import annotations
-
 import re
-from typing import TYPE_CHECKING, Any, Final
+from collections.abc import Iterator
+from datetime import datetime
+from typing import Any, Final
 
 from rke2_acceptance.cluster.queries.context import Measurement, node_cause
 from rke2_acceptance.cluster.queries.findings import Finding, Fix, Level, Urgency
@@ -30,12 +30,7 @@ from rke2_acceptance.operations.health.api_findings import (
 )
 from rke2_acceptance.operations.health.leases import get_read_time, observe_renewals
 from rke2_acceptance.operations.health.scaling import REMOVAL_TAINTS
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
-    from datetime import datetime
-
-    from rke2_acceptance.operations.health.context import HealthContext
+lazy from rke2_acceptance.operations.health.context import HealthContext
 
 # By convention a node's condition names a problem. These endings name the good state instead.
 _GOOD_WHEN_TRUE: Final = re.compile(r"(?<!Not)(Ready|Healthy|Available|Voter|Valid|Up|OK)$")

@@ -1,10 +1,9 @@
 """Explains why the API is down on the server through which discovery has tried to list nodes."""
 
-from __future__ import annotations
-
+from collections.abc import Iterator
 from contextlib import suppress
 from dataclasses import replace
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from rke2_acceptance.cluster.queries.findings import Finding, Fix, Level, Urgency
 from rke2_acceptance.cluster.queries.host.units import format_unit_hint
@@ -19,12 +18,8 @@ from rke2_acceptance.operations.health.checks import (
     runtime,
     system,
 )
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
-
-    from rke2_acceptance.cluster.inventory.cluster import Node
-    from rke2_acceptance.operations.health.context import HealthContext
+lazy from rke2_acceptance.cluster.inventory.cluster import Node
+lazy from rke2_acceptance.operations.health.context import HealthContext
 
 # A disk that is merely below health's limit stops nothing, and must not take the blame.
 _FULL_DISK_FREE_PERCENT: Final = 5

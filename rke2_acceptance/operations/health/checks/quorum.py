@@ -1,9 +1,8 @@
 """H10: names the etcd members that refuse, hang or have vanished, and says if quorum is lost."""
 
-from __future__ import annotations
-
+from collections.abc import Iterator, Sequence
 from contextlib import suppress
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from rke2_acceptance.cluster.queries.context import Measurement, node_cause
 from rke2_acceptance.cluster.queries.findings import Finding, Fix, Level, Urgency
@@ -19,12 +18,8 @@ from rke2_acceptance.components.etcd.members import EtcdMembers, EtcdMetrics
 from rke2_acceptance.components.etcd.status import EtcdClusterStatus, EtcdStatus
 from rke2_acceptance.operations.diagnosis import causes
 from rke2_acceptance.operations.health.checks.removed_members import describe_removed_servers
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator, Sequence
-
-    from rke2_acceptance.cluster.inventory.cluster import Node
-    from rke2_acceptance.operations.health.context import HealthContext
+lazy from rke2_acceptance.cluster.inventory.cluster import Node
+lazy from rke2_acceptance.operations.health.context import HealthContext
 
 UNREACHABLE_CAUSE: Final = "etcd unreachable"
 """etcd works, but the suite cannot query its members."""

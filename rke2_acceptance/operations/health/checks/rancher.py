@@ -1,8 +1,7 @@
 """The part of H30 that looks for Rancher's agents. H13 checks the agent on each host."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, Final
+from collections.abc import Iterator
+from typing import Final
 
 from rke2_acceptance.cluster.inventory.parts import Part
 from rke2_acceptance.cluster.queries.findings import Finding, Fix, Level
@@ -11,11 +10,7 @@ from rke2_acceptance.cluster.queries.kube.nodes import RegisteredNode
 from rke2_acceptance.cluster.queries.kube.workloads import WORKLOAD_KINDS
 from rke2_acceptance.components.nodes.rancher import CLUSTER_AGENT, SERVER, detect_rancher
 from rke2_acceptance.operations.health.api_findings import needs_api
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
-
-    from rke2_acceptance.operations.health.context import HealthContext
+lazy from rke2_acceptance.operations.health.context import HealthContext
 
 # Scaling Fleet's agent down is a way to pause its deployments, so that is only a warning.
 _LEVEL_BY_AGENT: Final = {CLUSTER_AGENT: Level.FAIL, "cattle-fleet-system/fleet-agent": Level.WARN}

@@ -1,9 +1,8 @@
 """H10: finds servers that etcd no longer lists, as after a reset, and says how they rejoin."""
 
-from __future__ import annotations
-
+from collections.abc import Sequence
 from contextlib import suppress
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from rke2_acceptance.cluster.inventory.access import Endpoint
 from rke2_acceptance.cluster.queries.findings import Finding, Fix, Urgency
@@ -15,12 +14,8 @@ from rke2_acceptance.components.etcd.etcd import Etcd, MemberList, find_member_n
 from rke2_acceptance.components.etcd.start_hazards import ServerStarts
 from rke2_acceptance.components.nodes.installation import Installation
 from rke2_acceptance.operations.diagnosis import causes
-
-if TYPE_CHECKING:
-    from collections.abc import Sequence
-
-    from rke2_acceptance.cluster.inventory.cluster import Node
-    from rke2_acceptance.operations.health.context import HealthContext
+lazy from rke2_acceptance.cluster.inventory.cluster import Node
+lazy from rke2_acceptance.operations.health.context import HealthContext
 
 _EFFECTS: Final = (Effect.STARTS_RKE2, Effect.DELETES, Effect.CHANGES_ETCD)
 

@@ -1,12 +1,11 @@
 """H11 and H40 to H42: a node's disks, memory and kernel tables have room, and it is intact."""
 
-from __future__ import annotations
-
 import re
 import shlex
+from collections.abc import Iterator
 from contextlib import suppress
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from rke2_acceptance.cluster.queries.context import Measurement
 from rke2_acceptance.cluster.queries.findings import Finding, Fix, Level, Urgency, declare_steps
@@ -22,12 +21,8 @@ from rke2_acceptance.operations.health.rates import (
     measure_increase,
     measure_process_growth,
 )
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
-
-    from rke2_acceptance.cluster.inventory.cluster import Node
-    from rke2_acceptance.operations.health.context import HealthContext
+lazy from rke2_acceptance.cluster.inventory.cluster import Node
+lazy from rke2_acceptance.operations.health.context import HealthContext
 
 _DIRECTORIES: Final = (
     f"/var/lib/rancher {DATA_DIR} {DATA_DIR}/agent/containerd {DATA_DIR}/server/db/etcd "

@@ -1,9 +1,8 @@
 """H13: containerd answers. A kubelet needs minutes to report that it does not."""
 
-from __future__ import annotations
-
 import re
-from typing import TYPE_CHECKING, Final
+from collections.abc import Iterator
+from typing import Final
 
 from rke2_acceptance.cluster.queries.context import node_cause
 from rke2_acceptance.cluster.queries.findings import Finding, Urgency
@@ -16,12 +15,8 @@ from rke2_acceptance.components.etcd.reclaim import format_crictl
 from rke2_acceptance.components.nodes.installation import Installation
 from rke2_acceptance.components.nodes.units import check_unit_running
 from rke2_acceptance.operations.diagnosis import causes
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
-
-    from rke2_acceptance.cluster.inventory.cluster import Node
-    from rke2_acceptance.operations.health.context import HealthContext
+lazy from rke2_acceptance.cluster.inventory.cluster import Node
+lazy from rke2_acceptance.operations.health.context import HealthContext
 
 # A busy node can miss crictl's default timeout of two seconds.
 _PROBE: Final = "--timeout 5s version"

@@ -1,12 +1,11 @@
 """H5 and H6: there is a recent snapshot that can be restored, and a copy of one elsewhere."""
 
-from __future__ import annotations
-
 import posixpath
 import re
+from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from datetime import UTC, datetime, timedelta
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from rke2_acceptance.cluster.inventory.parts import Part
 from rke2_acceptance.cluster.queries.context import Measurement, node_cause
@@ -33,13 +32,9 @@ from rke2_acceptance.components.etcd.uploads import list_failed_uploads, list_ow
 from rke2_acceptance.components.nodes.installation import Installation
 from rke2_acceptance.operations.diagnosis import causes
 from rke2_acceptance.operations.diagnosis.causes import API_CAUSE
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator, Sequence
-
-    from rke2_acceptance.cluster.inventory.cluster import Cluster, Node
-    from rke2_acceptance.components.etcd.snapshots import ListedSnapshot
-    from rke2_acceptance.operations.health.context import HealthContext
+lazy from rke2_acceptance.cluster.inventory.cluster import Cluster, Node
+lazy from rke2_acceptance.components.etcd.snapshots import ListedSnapshot
+lazy from rke2_acceptance.operations.health.context import HealthContext
 
 _DEFAULT_SCHEDULE: Final = "0 */12 * * *"
 _HOUR: Final = timedelta(hours=1)

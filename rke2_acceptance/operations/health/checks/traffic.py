@@ -3,11 +3,10 @@
 The check only warns, because the objects do not say whether anyone depends on them.
 """
 
-from __future__ import annotations
-
 import re
 from collections import defaultdict
-from typing import TYPE_CHECKING, Any, Final
+from collections.abc import Iterable, Iterator, Mapping
+from typing import Any, Final
 
 from rke2_acceptance.cluster.queries.findings import Finding, Level, Urgency
 from rke2_acceptance.cluster.queries.kube.lists import (
@@ -26,13 +25,9 @@ from rke2_acceptance.operations.health.api_findings import (
     leave_out_if_forbidden,
     needs_api,
 )
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator, Mapping
-
-    from rke2_acceptance.cluster.queries.kube.model import Object, Status
-    from rke2_acceptance.cluster.queries.kube.workloads import Workload
-    from rke2_acceptance.operations.health.context import HealthContext
+lazy from rke2_acceptance.cluster.queries.kube.model import Object, Status
+lazy from rke2_acceptance.cluster.queries.kube.workloads import Workload
+lazy from rke2_acceptance.operations.health.context import HealthContext
 
 # No pod template has these labels, so they match nothing while their workload or VM is stopped.
 _RUNTIME_LABEL: Final = re.compile(

@@ -1,10 +1,9 @@
 """H15: every node runs the same versions, which are the inventory's and those on its disk."""
 
-from __future__ import annotations
-
 import re
+from collections.abc import Iterator
 from datetime import timedelta
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from msgspec import structs
 
@@ -31,15 +30,11 @@ from rke2_acceptance.operations.health.skipped import check_nodes_left_behind
 from rke2_acceptance.procedures.rolls.events import RollKind
 from rke2_acceptance.procedures.rolls.state import NodeStatus, Roll
 from rke2_acceptance.records.applylog.health.results import VERSIONS
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
-
-    from rke2_acceptance.cluster.inventory.cluster import Cluster, Node
-    from rke2_acceptance.cluster.queries.kube.nodes import NodeList
-    from rke2_acceptance.cluster.queries.kube.pods import PodList
-    from rke2_acceptance.components.pods.rollouts import Rollout
-    from rke2_acceptance.operations.health.context import HealthContext
+lazy from rke2_acceptance.cluster.inventory.cluster import Cluster, Node
+lazy from rke2_acceptance.cluster.queries.kube.nodes import NodeList
+lazy from rke2_acceptance.cluster.queries.kube.pods import PodList
+lazy from rke2_acceptance.components.pods.rollouts import Rollout
+lazy from rke2_acceptance.operations.health.context import HealthContext
 
 _SELECTOR: Final = "component in (kube-apiserver,kube-controller-manager,kube-scheduler,kube-proxy)"
 

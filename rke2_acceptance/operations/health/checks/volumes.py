@@ -1,9 +1,8 @@
 """H20: volumes are bound, attached and not full, and Ceph's driver runs and reaches Ceph."""
 
-from __future__ import annotations
-
+from collections.abc import Iterator
 from datetime import datetime
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
 from rke2_acceptance.cluster.inventory.parts import Part
 from rke2_acceptance.cluster.queries.context import Measurement, node_cause
@@ -49,13 +48,9 @@ from rke2_acceptance.operations.health.api_findings import (
     seconds_since,
 )
 from rke2_acceptance.operations.health.checks.pods import is_starting
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
-
-    from rke2_acceptance.cluster.inventory.cluster import Cluster, Node
-    from rke2_acceptance.cluster.queries.requests import Result
-    from rke2_acceptance.operations.health.context import HealthContext
+lazy from rke2_acceptance.cluster.inventory.cluster import Cluster, Node
+lazy from rke2_acceptance.cluster.queries.requests import Result
+lazy from rke2_acceptance.operations.health.context import HealthContext
 
 _MONITORS_CAUSE: Final = "ceph monitors"
 

@@ -5,13 +5,12 @@ therefore contacted through the API server's proxy, to see whether it is unreach
 Rancher or the user's role hides those counters, every required webhook is contacted.
 """
 
-from __future__ import annotations
-
 import re
 from collections import Counter
+from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from functools import partial
-from typing import TYPE_CHECKING, Final
+from typing import Final
 from urllib.parse import quote
 
 from rke2_acceptance.cluster.queries.findings import Finding, Fix, Level, Urgency
@@ -37,13 +36,9 @@ from rke2_acceptance.operations.health.checks.components import (
     query_endpoint_metrics,
 )
 from rke2_acceptance.operations.health.removed_parts import list_open_failures
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator, Sequence
-
-    from rke2_acceptance.cluster.queries.kube.model import Reference
-    from rke2_acceptance.cluster.queries.kube.services import ServiceReference, Webhook
-    from rke2_acceptance.operations.health.context import HealthContext
+lazy from rke2_acceptance.cluster.queries.kube.model import Reference
+lazy from rke2_acceptance.cluster.queries.kube.services import ServiceReference, Webhook
+lazy from rke2_acceptance.operations.health.context import HealthContext
 
 _FAILED_CALL: Final = re.compile(r'failed calling webhook "([^"]+)"')
 _NAME_LABEL: Final = re.compile(r'\bname="([^"]+)"')

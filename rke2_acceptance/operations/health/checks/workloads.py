@@ -1,10 +1,9 @@
 """H30 to H32: controllers have their pods, DNS is served, and Jobs succeed."""
 
-from __future__ import annotations
-
 import re
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
 from rke2_acceptance.cluster.inventory.parts import Cni, Part
 from rke2_acceptance.cluster.queries.context import Measurement, node_cause
@@ -50,15 +49,11 @@ from rke2_acceptance.operations.health.checks.pods import (
     waits_by_design,
 )
 from rke2_acceptance.operations.health.checks.webhook_calls import list_webhook_causes
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator, Mapping, Sequence
-
-    from rke2_acceptance.cluster.inventory.access import IpAddress
-    from rke2_acceptance.cluster.queries.kube.model import Condition
-    from rke2_acceptance.cluster.queries.kube.nodes import RegisteredNode
-    from rke2_acceptance.cluster.queries.kube.pods import PodSummary
-    from rke2_acceptance.operations.health.context import HealthContext
+lazy from rke2_acceptance.cluster.inventory.access import IpAddress
+lazy from rke2_acceptance.cluster.queries.kube.model import Condition
+lazy from rke2_acceptance.cluster.queries.kube.nodes import RegisteredNode
+lazy from rke2_acceptance.cluster.queries.kube.pods import PodSummary
+lazy from rke2_acceptance.operations.health.context import HealthContext
 
 # The other workloads of those charts, which cannot stand in for the main one.
 _AUXILIARY: Final = re.compile(

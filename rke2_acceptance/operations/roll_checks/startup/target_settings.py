@@ -1,9 +1,8 @@
 """Checks that the target of an upgrade starts with each node's settings, kernel and images."""
 
-from __future__ import annotations
-
+from collections.abc import Generator, Iterator
 from functools import partial
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
 from rke2_acceptance.cluster.queries.findings import Finding, Level
 from rke2_acceptance.cluster.queries.kube.workloads import DaemonSets
@@ -23,16 +22,12 @@ from rke2_acceptance.components.nodes.startup import Startup
 from rke2_acceptance.operations.roll_checks.disruption import describe_disruption
 from rke2_acceptance.operations.roll_checks.maintenance import build_command
 from rke2_acceptance.operations.roll_checks.target import get_target
-
-if TYPE_CHECKING:
-    from collections.abc import Generator, Iterator
-
-    from rke2_acceptance.cluster.inventory.cluster import Node
-    from rke2_acceptance.cluster.queries.findings import Findings
-    from rke2_acceptance.cluster.queries.query import Query
-    from rke2_acceptance.components.nodes.setting_keys import ConfigValues
-    from rke2_acceptance.operations.roll_checks.context import RollContext
-    from rke2_acceptance.procedures.rolls.version import Rke2Version
+lazy from rke2_acceptance.cluster.inventory.cluster import Node
+lazy from rke2_acceptance.cluster.queries.findings import Findings
+lazy from rke2_acceptance.cluster.queries.query import Query
+lazy from rke2_acceptance.components.nodes.setting_keys import ConfigValues
+lazy from rke2_acceptance.operations.roll_checks.context import RollContext
+lazy from rke2_acceptance.procedures.rolls.version import Rke2Version
 
 _SEPARATE_NGINX_ARCHIVE_SINCE: Final = (1, 36)
 _NGINX_ARCHIVE: Final = "rke2-images-ingress-nginx"

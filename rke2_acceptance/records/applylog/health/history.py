@@ -1,11 +1,10 @@
 """What earlier health runs recorded, in bounded size, and how much its counters have grown."""
 
-from __future__ import annotations
-
+from collections.abc import Mapping
 from dataclasses import replace
 from datetime import datetime, timedelta
 from math import ceil
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 import msgspec
 
@@ -19,11 +18,7 @@ from rke2_acceptance.records.applylog.health.results import (
     list_unchecked_portions,
 )
 from rke2_acceptance.records.applylog.record import dict_or_empty, list_or_empty
-
-if TYPE_CHECKING:
-    from collections.abc import Mapping
-
-    from rke2_acceptance.records.applylog.record import GateRecord
+lazy from rke2_acceptance.records.applylog.record import GateRecord
 
 DAY: Final = timedelta(hours=24)
 

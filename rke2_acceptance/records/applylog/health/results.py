@@ -1,9 +1,8 @@
 """The findings and measurements of a health check, and their form in the log."""
 
-from __future__ import annotations
-
 import json
-from typing import TYPE_CHECKING, Any, Final, TypedDict
+from collections.abc import Mapping
+from typing import Any, Final, TypedDict
 
 import msgspec
 
@@ -24,12 +23,7 @@ from rke2_acceptance.common.findings.verdicts import Verdict
 from rke2_acceptance.records.applylog.legacy_text import infer_reason_code
 from rke2_acceptance.records.applylog.record import dict_or_empty, list_or_empty
 from rke2_acceptance.records.applylog.step_effects import EFFECTS, serialize_effects
-
-if TYPE_CHECKING:
-    from collections.abc import Mapping
-
-    from rke2_acceptance.records.applylog.record import GateRecord
-
+lazy from rke2_acceptance.records.applylog.record import GateRecord
 
 RESULTS: Final = "results"
 """The key in a check's `facts` that holds its findings."""

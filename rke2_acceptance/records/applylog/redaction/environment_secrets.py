@@ -11,12 +11,11 @@ from rke2_acceptance.cluster.queries.secrets import (
     is_proxy_variable,
     is_secret_variable,
 )
+lazy from rke2_acceptance.records.applylog.redaction.redact import REDACTOR
 
 
 def register_environment_secrets(environment: Mapping[str, str]) -> None:
     """Redact the values of variables with secret-like names, and the passwords of proxies."""
-    from rke2_acceptance.records.applylog.redaction.redact import REDACTOR  # noqa: PLC0415
-
     for value in find_environment_secrets(environment):
         REDACTOR.add_secret(value)
     for name, value in environment.items():

@@ -4,20 +4,16 @@ An error still repeats a refused value that consists of plain words, because a t
 readable.
 """
 
-from __future__ import annotations
-
 import os
 import re
 import shlex
+from collections.abc import Iterator, Sequence
 from itertools import pairwise
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from rke2_acceptance.common.messages.plain_values import is_plain_value, looks_like_file_path
 from rke2_acceptance.common.workstation.secret_files import SECRET_FILE_OPTIONS
 from rke2_acceptance.records.applylog.redaction.redact import REDACTOR
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator, Sequence
 
 _OPTION: Final = re.compile(r"--?[a-z][a-z0-9-]*")
 _VARIABLES: Final = ("RKE2_INVENTORY", "MOLECULE_INVENTORY_FILE", "ANSIBLE_INVENTORY")

@@ -3,22 +3,18 @@
 Redaction finds `token: VALUE` in a file by its name. A failed assertion shows the value alone.
 """
 
-from __future__ import annotations
-
 import base64
 import json
 import re
+from collections.abc import Iterator
 from contextlib import suppress
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from rke2_acceptance.common.messages.plain_values import is_plain_text, list_generated_words
 from rke2_acceptance.records.applylog.redaction.encodings import MIN_SECRET_LENGTH
 from rke2_acceptance.records.applylog.redaction.redact import REDACTOR, Redactor
 from rke2_acceptance.records.applylog.redaction.secret_names import REDACTED_MARKER
 from rke2_acceptance.records.applylog.redaction.suite_text import is_suite_word
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
 
 _MAX_REPLY_LENGTH: Final = 512 * 1024
 """Redaction takes seconds per megabyte, and the evidence keeps no more than this either."""

@@ -4,22 +4,18 @@ The text is read from the compiled modules and the data files, so a new message 
 as it is written. It is loaded only when something is about to be redacted.
 """
 
-from __future__ import annotations
-
 import re
+from collections.abc import Iterable, Iterator
 from functools import cache, lru_cache
 from importlib.machinery import SourceFileLoader
+from pathlib import Path
 from types import CodeType
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 import yaml
 
 from rke2_acceptance.common.workstation.installation import PACKAGE_DIR, SUITE_DIR
 from rke2_acceptance.common.workstation.yaml_loader import FastSafeLoader
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator
-    from pathlib import Path
 
 _EXCLUDED_DIRECTORIES: Final = (
     PACKAGE_DIR / "lab",

@@ -6,9 +6,8 @@ PASS cannot mistake it for one. A new fault ends the acceptance for good, becaus
 cheap, and a forgotten acceptance that came back would not be noticed.
 """
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, Final
+from collections.abc import Iterator, Mapping
+from typing import Final
 
 from rke2_acceptance.cluster.queries.finding_codes import FindingCode
 from rke2_acceptance.common.findings.causes import HAZARDS
@@ -19,15 +18,11 @@ from rke2_acceptance.records.applylog.record import dict_or_empty
 from rke2_acceptance.records.applylog.state.drills import find_unfinished_drills
 from rke2_acceptance.records.applylog.state.history import parse_gate_record
 from rke2_acceptance.records.applylog.state.valid_records import was_measured
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator, Mapping
-
-    from rke2_acceptance.procedures.model.gate import Gate, Step
-    from rke2_acceptance.procedures.model.procedure import TaskGraph
-    from rke2_acceptance.records.applylog.canonical_json import JSON
-    from rke2_acceptance.records.applylog.record import GateRecord
-    from rke2_acceptance.records.applylog.state.log_state import LogState
+lazy from rke2_acceptance.procedures.model.gate import Gate, Step
+lazy from rke2_acceptance.procedures.model.procedure import TaskGraph
+lazy from rke2_acceptance.records.applylog.canonical_json import JSON
+lazy from rke2_acceptance.records.applylog.record import GateRecord
+lazy from rke2_acceptance.records.applylog.state.log_state import LogState
 
 _ATTESTATION_CODES: Final = {FindingCode.SIGN_OFF_REQUIRED, FindingCode.ATTESTATION_REJECTED}
 

@@ -1,19 +1,15 @@
 """Reads from the log what a gate has measured and then left for a person to attest."""
 
-from __future__ import annotations
-
 from itertools import takewhile
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from rke2_acceptance.common.findings.attestations import AttestationRequest
 from rke2_acceptance.common.findings.verdicts import Verdict
 from rke2_acceptance.records.applylog.escaping import to_single_line
 from rke2_acceptance.records.applylog.record import dict_or_empty, list_or_empty
 from rke2_acceptance.records.applylog.state.history import parse_gate_record
-
-if TYPE_CHECKING:
-    from rke2_acceptance.records.applylog.record import GateRecord
-    from rke2_acceptance.records.applylog.state.log_state import LogState
+lazy from rke2_acceptance.records.applylog.record import GateRecord
+lazy from rke2_acceptance.records.applylog.state.log_state import LogState
 
 REQUEST_FACT: Final = "attestation request"
 

@@ -1,23 +1,17 @@
 """Tells from the log whether a drill, a roll or a restore was disrupting a node."""
 
-from __future__ import annotations
-
+from collections.abc import Callable, Collection, Iterable
 from dataclasses import dataclass
-from datetime import timedelta
-from typing import TYPE_CHECKING, Final
+from datetime import datetime, timedelta
+from typing import Final
 
 from rke2_acceptance.cluster.queries import milestones
 from rke2_acceptance.procedures.rolls.events import EventType
 from rke2_acceptance.records.applylog.record import LineKind
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Collection, Iterable
-    from datetime import datetime
-
-    from rke2_acceptance.cluster.inventory.cluster import Cluster
-    from rke2_acceptance.procedures.rolls.state import Roll
-    from rke2_acceptance.records.applylog.record import LogLine
-    from rke2_acceptance.records.applylog.state.log_state import LogState
+lazy from rke2_acceptance.cluster.inventory.cluster import Cluster
+lazy from rke2_acceptance.procedures.rolls.state import Roll
+lazy from rke2_acceptance.records.applylog.record import LogLine
+lazy from rke2_acceptance.records.applylog.state.log_state import LogState
 
 # Kubernetes truncates its times to seconds, and a node's clock is not known exactly.
 _MARGIN: Final = timedelta(seconds=2)

@@ -1,15 +1,14 @@
 """Derives all state from a log in a single pass, keeping only the lines that still matter."""
 
-from __future__ import annotations
-
 import json
 import sys
 from collections import deque
+from collections.abc import Callable
 from contextlib import nullcontext
 from dataclasses import dataclass, field
 from itertools import takewhile
 from operator import attrgetter
-from typing import TYPE_CHECKING
+from pathlib import Path
 
 from rke2_acceptance.cluster.queries.milestones import (
     BEGIN,
@@ -59,15 +58,10 @@ from rke2_acceptance.records.applylog.state.plain_drills import AlarmTracker
 from rke2_acceptance.records.applylog.state.restores import RestoreHistory
 from rke2_acceptance.records.applylog.state.rolls import RollHistory
 from rke2_acceptance.records.applylog.state.valid_records import ValidRecords
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-    from pathlib import Path
-
-    from rke2_acceptance.procedures.model.declarations import Declarations
-    from rke2_acceptance.procedures.model.procedure import TaskGraph
-    from rke2_acceptance.procedures.model.rules import Rules
-    from rke2_acceptance.records.applylog.canonical_json import JSON
+lazy from rke2_acceptance.procedures.model.declarations import Declarations
+lazy from rke2_acceptance.procedures.model.procedure import TaskGraph
+lazy from rke2_acceptance.procedures.model.rules import Rules
+lazy from rke2_acceptance.records.applylog.canonical_json import JSON
 
 MAX_RECENT_LINES = 4_000  # ten times as many as the whole runbook writes
 _DECISION_KINDS = frozenset({LineKind.LATCH, LineKind.NOTE, LineKind.WITHDRAWAL})

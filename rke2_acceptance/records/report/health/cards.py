@@ -1,10 +1,9 @@
 """Makes one card for each cause among the findings of the health checks."""
 
-from __future__ import annotations
-
 import re
+from collections.abc import Collection, Iterable, Sequence
 from datetime import timedelta
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from rke2_acceptance.cluster.queries.context import node_cause
 from rke2_acceptance.cluster.queries.finding_catalog import list_shown_repair_steps
@@ -36,13 +35,9 @@ from rke2_acceptance.records.standing.commands import (
     get_last_target_options,
     make_command_formatter,
 )
-
-if TYPE_CHECKING:
-    from collections.abc import Collection, Iterable, Sequence
-
-    from rke2_acceptance.records.applylog.explanations import Explanation
-    from rke2_acceptance.records.applylog.record import GateRecord
-    from rke2_acceptance.records.applylog.state.log_state import LogState
+lazy from rke2_acceptance.records.applylog.explanations import Explanation
+lazy from rke2_acceptance.records.applylog.record import GateRecord
+lazy from rke2_acceptance.records.applylog.state.log_state import LogState
 
 type _Described = tuple[Problem, dict[str, list[str]]]
 

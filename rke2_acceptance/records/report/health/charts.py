@@ -1,20 +1,15 @@
 """Computes the geometry of the report's trend charts."""
 
-from __future__ import annotations
-
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Final
+from datetime import datetime
+from typing import Final
 
 from rke2_acceptance.cluster.inventory.health_checks import find_check
 from rke2_acceptance.records.report.health import values
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator, Sequence
-    from datetime import datetime
-
-    from rke2_acceptance.cluster.queries.context import Measurement
-    from rke2_acceptance.records.applylog.health.history import CheckHistory, HealthHistory
-    from rke2_acceptance.records.applylog.record import GateRecord
+lazy from rke2_acceptance.cluster.queries.context import Measurement
+lazy from rke2_acceptance.records.applylog.health.history import CheckHistory, HealthHistory
+lazy from rke2_acceptance.records.applylog.record import GateRecord
 
 # The plot area within the chart's viewBox of 360 by 150.
 LEFT: Final = 76

@@ -1,9 +1,7 @@
 """The sentence with which a health run says what it has checked."""
 
-from __future__ import annotations
-
 import shlex
-from typing import TYPE_CHECKING
+from collections.abc import Iterable
 
 from rke2_acceptance.cluster.inventory.access import API_ONLY, Access
 from rke2_acceptance.cluster.inventory.parts import Cni
@@ -13,12 +11,8 @@ from rke2_acceptance.records.applylog.escaping import to_single_line
 from rke2_acceptance.records.applylog.health.results import VERSIONS
 from rke2_acceptance.records.report.findings import as_list
 from rke2_acceptance.records.standing.commands import parse_target_options
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable
-
-    from rke2_acceptance.cluster.inventory.cluster import Cluster
-    from rke2_acceptance.records.applylog.record import GateRecord
+lazy from rke2_acceptance.cluster.inventory.cluster import Cluster
+lazy from rke2_acceptance.records.applylog.record import GateRecord
 
 
 def describe_cluster(cluster: Cluster, records: Iterable[GateRecord]) -> str:

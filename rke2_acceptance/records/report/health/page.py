@@ -1,8 +1,7 @@
 """Renders the report of a health run."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, Any
+from collections.abc import Mapping, Sequence
+from typing import Any
 
 from rke2_acceptance.cluster.inventory.health_checks import find_check
 from rke2_acceptance.cluster.queries.finding_catalog import list_shown_repair_steps
@@ -13,12 +12,8 @@ from rke2_acceptance.records.report.health import charts, values
 from rke2_acceptance.records.report.health.cards import build_health_cards
 from rke2_acceptance.records.report.left_out import list_left_out
 from rke2_acceptance.records.report.pages import evidence, templating
-
-if TYPE_CHECKING:
-    from collections.abc import Mapping, Sequence
-
-    from rke2_acceptance.records.applylog.record import GateRecord
-    from rke2_acceptance.records.applylog.state.log_state import LogState
+lazy from rke2_acceptance.records.applylog.record import GateRecord
+lazy from rke2_acceptance.records.applylog.state.log_state import LogState
 
 
 def render_health_page(

@@ -1,8 +1,7 @@
 """Formats measurements, and chooses the ones that are closest to their limits."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, Final
+from collections.abc import Sequence
+from typing import Final
 
 from rke2_acceptance.cluster.queries.findings import Level
 from rke2_acceptance.common.findings.verdicts import Verdict
@@ -13,12 +12,8 @@ from rke2_acceptance.records.applylog.health.results import (
     get_measurements,
     is_left_out,
 )
-
-if TYPE_CHECKING:
-    from collections.abc import Sequence
-
-    from rke2_acceptance.cluster.queries.context import Measurement
-    from rke2_acceptance.records.applylog.record import GateRecord
+lazy from rke2_acceptance.cluster.queries.context import Measurement
+lazy from rke2_acceptance.records.applylog.record import GateRecord
 
 LEFT_OUT_STATUS: Final = "LEFT OUT"
 """Shown in place of PASS for a check that has left all its portions out."""

@@ -1,9 +1,8 @@
 """Prepares evidence for the HTML pages: decisive results are expanded, the rest is collapsed."""
 
-from __future__ import annotations
-
 import html
 import re
+from collections.abc import Iterable, Iterator, Mapping
 from typing import TYPE_CHECKING, Final
 
 from rke2_acceptance.common.findings.verdicts import Verdict
@@ -21,8 +20,6 @@ from rke2_acceptance.records.report.findings import as_list
 from rke2_acceptance.records.report.run_summary import get_nested
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator, Mapping
-
     from rke2_acceptance.records.applylog.canonical_json import JSON
     from rke2_acceptance.records.applylog.record import GateRecord
 

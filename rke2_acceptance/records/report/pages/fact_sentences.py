@@ -1,15 +1,11 @@
 """Words the facts that the engines of drills and rolls record, also in logs of earlier releases."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, Any
+from collections.abc import Iterator, Mapping
+from typing import Any
 
 from rke2_acceptance.common.messages.text import format_count, join_abbreviated
 from rke2_acceptance.records.applylog.describe import format_value
 from rke2_acceptance.records.applylog.record import list_or_empty
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator, Mapping
 
 
 def describe_coverage(facts: Mapping[str, Any]) -> Iterator[str]:

@@ -1,8 +1,7 @@
 """Says in a few lines what a gate expected and what it observed."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, Any, Final
+from collections.abc import Iterable, Mapping
+from typing import Any, Final
 
 from rke2_acceptance.cluster.queries.findings import Finding
 from rke2_acceptance.cluster.queries.runbook_limits import RAISED_LIMITS_FACT
@@ -24,11 +23,7 @@ from rke2_acceptance.records.report.pages.evidence import partition_evidence
 from rke2_acceptance.records.report.pages.fact_sentences import describe_coverage, describe_facts
 from rke2_acceptance.records.report.pages.sections import DRILL_FACTS
 from rke2_acceptance.records.report.run_summary import format_api_outage
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable, Mapping
-
-    from rke2_acceptance.records.applylog.record import GateRecord
+lazy from rke2_acceptance.records.applylog.record import GateRecord
 
 _DETAIL_FACTS: Final = DRILL_FACTS | {"deviation", RAISED_LIMITS_FACT, LEFT_OUT_CODES}
 _MAX_LINES: Final = 4

@@ -1,9 +1,8 @@
 """Summarizes each phase as one dated entry of the cumulative log."""
 
-from __future__ import annotations
-
+from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
-from typing import TYPE_CHECKING
+from datetime import datetime
 
 from rke2_acceptance.common.findings.verdicts import Verdict
 from rke2_acceptance.common.messages.text import format_count
@@ -11,17 +10,12 @@ from rke2_acceptance.procedures import gates
 from rke2_acceptance.records.applylog.describe import ATTESTATION_FACT, Attestation
 from rke2_acceptance.records.applylog.state.done_progress import compute_done_progress
 from rke2_acceptance.records.report.findings import unique_nonempty
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable, Sequence
-    from datetime import datetime
-
-    from rke2_acceptance.procedures.model.gate import Step
-    from rke2_acceptance.procedures.model.procedure import TaskGraph
-    from rke2_acceptance.records.applylog.record import GateRecord
-    from rke2_acceptance.records.applylog.state.gate_status import GateStatus
-    from rke2_acceptance.records.applylog.state.log_state import LogState
-    from rke2_acceptance.records.report.pages.sections import RunHistory
+lazy from rke2_acceptance.procedures.model.gate import Step
+lazy from rke2_acceptance.procedures.model.procedure import TaskGraph
+lazy from rke2_acceptance.records.applylog.record import GateRecord
+lazy from rke2_acceptance.records.applylog.state.gate_status import GateStatus
+lazy from rke2_acceptance.records.applylog.state.log_state import LogState
+lazy from rke2_acceptance.records.report.pages.sections import RunHistory
 
 
 @dataclass(frozen=True, slots=True)

@@ -1,9 +1,8 @@
 """Writes HTML pages next to the log: the page of the whole log, and reports of single runs."""
 
-from __future__ import annotations
-
+from datetime import datetime
 from itertools import islice
-from typing import TYPE_CHECKING
+from pathlib import Path
 
 from rke2_acceptance.records.applylog.chain import read_log_lines
 from rke2_acceptance.records.applylog.errors import LedgerError
@@ -19,13 +18,8 @@ from rke2_acceptance.records.report.cards import Card, CardStatus
 from rke2_acceptance.records.report.findings import as_list
 from rke2_acceptance.records.report.pages.sections import RunHistory
 from rke2_acceptance.records.report.pages.templating import render_log_page, render_run_page
-
-if TYPE_CHECKING:
-    from datetime import datetime
-    from pathlib import Path
-
-    from rke2_acceptance.records.applylog.record import LogHead, LogLine
-    from rke2_acceptance.records.applylog.state.restores import LoggedRestore
+lazy from rke2_acceptance.records.applylog.record import LogHead, LogLine
+lazy from rke2_acceptance.records.applylog.state.restores import LoggedRestore
 
 
 def write_log_page(folder: Path, log: LogState, at: datetime) -> Path:

@@ -1,13 +1,12 @@
 """The data for the sections of the HTML pages: the cluster diagram, drills, and history."""
 
-from __future__ import annotations
-
 import base64
 import re
 from collections import Counter
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from datetime import timedelta
 from itertools import groupby
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
 from rke2_acceptance.common.findings.verdicts import Verdict
 from rke2_acceptance.procedures import gates
@@ -22,18 +21,14 @@ from rke2_acceptance.records.report.run_summary import (
     get_nested_number,
     list_vip_holders,
 )
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator, Mapping, Sequence
-
-    from rke2_acceptance.procedures.model.procedure import TaskGraph
-    from rke2_acceptance.procedures.model.recovery import Rollback
-    from rke2_acceptance.records.applylog.canonical_json import JSON
-    from rke2_acceptance.records.applylog.record import GateRecord, LogLine
-    from rke2_acceptance.records.applylog.state.drills import DrillHistory, LoggedStep
-    from rke2_acceptance.records.applylog.state.history import LoggedRun
-    from rke2_acceptance.records.applylog.state.log_state import LogState
-    from rke2_acceptance.records.report.cards import Card
+lazy from rke2_acceptance.procedures.model.procedure import TaskGraph
+lazy from rke2_acceptance.procedures.model.recovery import Rollback
+lazy from rke2_acceptance.records.applylog.canonical_json import JSON
+lazy from rke2_acceptance.records.applylog.record import GateRecord, LogLine
+lazy from rke2_acceptance.records.applylog.state.drills import DrillHistory, LoggedStep
+lazy from rke2_acceptance.records.applylog.state.history import LoggedRun
+lazy from rke2_acceptance.records.applylog.state.log_state import LogState
+lazy from rke2_acceptance.records.report.cards import Card
 
 _MAX_NODE_BOXES: Final = 18
 NodeBox = tuple[str, str, str, bool]

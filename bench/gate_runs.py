@@ -1,6 +1,7 @@
 """Runs the tests of read-only gates without pytest, so that all of their requests are measured."""
 
 import inspect
+from annotationlib import Format
 from collections.abc import Callable, Mapping, Sequence
 from functools import cache, partial
 from importlib import import_module
@@ -82,7 +83,7 @@ def _import_tests(phase: str) -> None:
 def _run_test(gate: Gate, client: RemoteClient, node: Node | None, wait: object) -> None:
     """Call the gate's test with the fixtures that it takes."""
     test = GATE_TESTS[gate.id]
-    names = inspect.signature(test).parameters
+    names = inspect.signature(test, annotation_format=Format.STRING).parameters
     reader = GateReader(client)
     fixtures = {"cluster": client.cluster, "node": node, "wait": wait, "record": lambda *_: None}
     # These gates read the run's log only after a container has crashed, and the lab is healthy.

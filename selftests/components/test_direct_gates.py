@@ -4,6 +4,7 @@ import inspect
 import json
 import subprocess
 import sys
+from annotationlib import Format
 from dataclasses import replace
 
 import pytest
@@ -35,7 +36,11 @@ world = pytest.fixture(build_joined_world, name="world")
 
 def test_exactly_the_gates_that_read_directly_describe_their_reads():
     for gate_id, test in load_gate_functions().items():
-        fixtures = inspect.signature(test).parameters.keys() & {"host", "get_host", "kube"}
+        fixtures = inspect.signature(test, annotation_format=Format.STRING).parameters.keys() & {
+            "host",
+            "get_host",
+            "kube",
+        }
         assert bool(fixtures) == bool(get_gate(gate_id).reads), gate_id
 
 

@@ -5,6 +5,7 @@ It appends one JSON line per test to a file beside the directory of reports.
 
 import inspect
 import json
+from annotationlib import Format
 from pathlib import Path
 
 import pytest
@@ -23,7 +24,9 @@ def pytest_runtest_call(item):
 
     def record_call(self, *args, **kwargs):
         fixture = fixture_names.get(type(self.observer))
-        parameters = list(inspect.signature(self.definition.method).parameters)
+        parameters = list(
+            inspect.signature(self.definition.method, annotation_format=Format.STRING).parameters
+        )
         name = f"{fixture}.{self.definition.name}"
         takes_command = any(parameter.endswith("command") for parameter in parameters)
         if fixture and (takes_command or parameters in (["self"], ["self", "node"])):

@@ -1,6 +1,7 @@
 """A decorator for async tests that need a running world with one parametrized fault."""
 
 import inspect
+from annotationlib import Format
 
 from selftests.lab.live_world import run_live
 
@@ -18,7 +19,9 @@ def live_fault_test(fault=None):
                 *([(fault, parameters["how"])] if fault else []),
             )
 
-        run.__signature__ = inspect.Signature([*inspect.signature(test).parameters.values()][1:])
+        run.__signature__ = inspect.Signature(
+            [*inspect.signature(test, annotation_format=Format.STRING).parameters.values()][1:]
+        )
         return run
 
     return decorate

@@ -5,6 +5,7 @@ import inspect
 import json
 import os
 import selectors
+from annotationlib import Format
 from pathlib import Path
 
 from rke2_acceptance.lab.api import server
@@ -184,7 +185,9 @@ def live_test(*faults, **settings):
         def run_test(**parameters):
             run_live(lambda lab: test(lab, **parameters), *faults, **settings)
 
-        _, *parameters = inspect.signature(test).parameters.values()
+        _, *parameters = inspect.signature(
+            test, annotation_format=Format.STRING
+        ).parameters.values()
         run_test.__signature__ = inspect.Signature(parameters)
         return run_test
 

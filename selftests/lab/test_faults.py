@@ -1,6 +1,7 @@
 """Tests that every fault can be applied at every phase and rejects invalid parameters."""
 
 import inspect
+from annotationlib import Format
 
 import pytest
 
@@ -38,7 +39,9 @@ def test_a_fault_has_a_one_line_summary_and_applies_at_every_phase(name):
     assert "\n" not in fault.summary
     assert not fault.summary.endswith(".")
     assert fault.parameter_usage
-    _, *parameters = inspect.signature(fault.function).parameters.values()
+    _, *parameters = inspect.signature(
+        fault.function, annotation_format=Format.STRING
+    ).parameters.values()
     if name == "rancher-agent-stopped":
         with pytest.raises(FaultError, match="this cluster has no Rancher system agent"):
             world_at("g", name)

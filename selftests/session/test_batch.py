@@ -1,6 +1,7 @@
 """Tests of the requests that a phase prefetches before its first gate."""
 
 import inspect
+from annotationlib import Format
 from dataclasses import replace
 from datetime import UTC, datetime
 from importlib import import_module
@@ -28,7 +29,12 @@ def test_a_gate_declares_only_queries_whose_arguments_are_known(gate):
     assert len(set(gate.queries)) == len(gate.queries) == len(queries)
     for query, args in queries:
         assert isinstance(query, QueryMethod)
-        assert list(inspect.signature(query.method).parameters)[1 + len(args) :] == []
+        assert (
+            list(inspect.signature(query.method, annotation_format=Format.STRING).parameters)[
+                1 + len(args) :
+            ]
+            == []
+        )
         assert not any(isinstance(argument, NotQueried) for argument in args)
 
 

@@ -1,6 +1,7 @@
 """A helper that runs the test function of a gate that creates pods, and then cleans up."""
 
 import inspect
+from annotationlib import Format
 from typing import Any
 
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
@@ -23,7 +24,12 @@ def run_gate(api, gate):
         "record": facts.__setitem__,
     }
     try:
-        body(**{name: fixtures[name] for name in inspect.signature(body).parameters})
+        body(
+            **{
+                name: fixtures[name]
+                for name in inspect.signature(body, annotation_format=Format.STRING).parameters
+            }
+        )
     except AssertionError as error:
         verdict, message = "FAIL", str(error)
     except InconclusiveError as error:

@@ -310,7 +310,7 @@ def test_only_a_running_attempt_is_waited_for_and_only_briefly(pods, waits):
 @pytest.mark.parametrize(("exit_code", "codes"), [(0, ["H19.release"]), (1, [])])
 def test_without_the_release_a_new_job_is_judged_by_its_log(monkeypatch, exit_code, codes):
     reader = build_reader([[build_pod("a", exit_code)]], [ERROR])
-    target = "rke2_acceptance.operations.diagnosis.examination.object_reader.ObjectReader"
+    target = "rke2_acceptance.operations.health.checks.charts.ObjectReader"
     monkeypatch.setattr(target, lambda _: reader)
     jobs = [build_job(0, is_complete=True)]
     findings = charts._check_logs(build_context(), [build_chart()], jobs, [CHART])
@@ -330,7 +330,7 @@ def test_without_the_release_a_deleted_job_is_judged_by_the_log_of_the_next(
     monkeypatch, *, had_job, annotations, log, codes, waits
 ):
     reader = build_reader([[], [build_pod("next", 0)]], [log])
-    target = "rke2_acceptance.operations.diagnosis.examination.object_reader.ObjectReader"
+    target = "rke2_acceptance.operations.health.checks.charts.ObjectReader"
     monkeypatch.setattr(target, lambda _: reader)
     monkeypatch.setattr(charts, "get_objects", lambda *_: [])
     document = {

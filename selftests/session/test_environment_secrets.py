@@ -51,9 +51,7 @@ def test_paths_and_ordinary_variables_are_not_treated_as_secrets(tmp_path):
 def test_the_live_line_redacts_secrets(monkeypatch, capfd):
     redactor = Redactor()
     redactor.add_secret(SECRET)
-    monkeypatch.setattr(
-        "rke2_acceptance.records.applylog.redaction.redact.redact", redactor.redact_text
-    )
+    monkeypatch.setattr("rke2_acceptance.session.output.live.redact", redactor.redact_text)
     live = LiveLine()
     live._fd, live.is_tty = 2, True
     live.show_progress(f"doing it with {SECRET}")

@@ -1,5 +1,6 @@
 """Queries of the digests of join tokens."""
 
+import csv
 import re
 from collections import Counter
 from collections.abc import Sequence
@@ -134,8 +135,8 @@ class Tokens(Observer):
 @without_traceback
 def _parse_agent_row(file: PrivateFile) -> TokenDigest | None:
     """Return the digest of the password that a copy of `cred/passwd` has for agents."""
-    row = re.search(r"(?m)^(.+),node,node,rke2:agent$", file.read_text())
-    token = parse_token(row[1]) if row else None
+    row = re.search(r"(?m)^([^\r\n]{1,4096}),node,node,rke2:agent$", file.read_text())
+    token = parse_token(next(csv.reader([row[1]]))[0]) if row else None
     return token and replace(token, password=token.as_agent_token or token.password)
 
 

@@ -173,3 +173,18 @@ def test_the_margin_of_quoted_evidence_is_no_table():
 )
 def test_only_a_count_is_kept_under_a_secret_name(name, value, is_kept):
     assert (REDACTOR.redact_fields({name: value}) == {name: value}) is is_kept
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        " body | password\n------+---------\n hi   | {}\n",
+        " stdout | api_token\n--------+----------\n hi     | {}\n",
+        "  stdout | /var/lib/rancher/rke2/server/token\n  stdout | {}\n",
+        "  stdout | TOKEN\n  stdout | {}\n",
+        "{},node,node,rke2:agent\n",
+        '  stdout | "a,{}",server,server,rke2:server\n',
+    ],
+)
+def test_a_secret_is_hidden_beside_a_margin_and_in_the_rows_of_passwd(text):
+    assert "meadow" not in redact(text.format("meadow-kettle-orchard"))

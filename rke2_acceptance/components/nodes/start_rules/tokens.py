@@ -12,7 +12,7 @@ from rke2_acceptance.common.findings.repairs import Edit, Effect
 from rke2_acceptance.components.nodes.setting_keys import get_value
 from rke2_acceptance.components.nodes.setting_values import TokenDigest, quote_value
 from rke2_acceptance.components.nodes.startup import Startup
-from rke2_acceptance.components.nodes.tokens import PASSWD_PATH, PasswdState, Tokens
+from rke2_acceptance.components.nodes.tokens import PASSWD_PATH, SET_ASIDE_PATH, PasswdState, Tokens
 lazy from rke2_acceptance.cluster.inventory.cluster import Node
 lazy from rke2_acceptance.cluster.queries.context import Context
 lazy from rke2_acceptance.cluster.queries.query import Query
@@ -176,7 +176,11 @@ def _check_token_taken_back(
     """Yield the finding for a server without `cred/passwd`, when no server has an intact one."""
     rejected = yield ctx.query(Tokens).set_aside.subquery(node)
     if rejected and rejected.password == password:
-        hint = startup.advise("agent-token", "take back the change of `agent-token`")
+        key = _get_agent_token_key(startup)
+        # The file keeps its time, so the next check notices if it was a rewritten one after all.
+        move = adapt_command(ctx.cluster, node.name, f"sudo mv -n {SET_ASIDE_PATH} {PASSWD_PATH}")
+        ending = f", or move the file back if this server never started with a change:\n{move}"
+        hint = startup.advise(key, f"take back the change of `{key}`", ending)
         yield _describe_wrong_agent_token(hint)
     else:
         observed = "it has no `cred/passwd`, and no server shows the cluster's `agent-token`"
@@ -186,8 +190,13 @@ def _check_token_taken_back(
 
 def advise_removal(startup: StartupSettings) -> Fix:
     """Return the advice to remove a server's token for the agents."""
-    key = "agent-token-file" if get_value(startup.values, "agent-token-file") else "agent-token"
+    key = _get_agent_token_key(startup)
     return startup.advise(key, f"remove `{key}`")
+
+
+def _get_agent_token_key(startup: StartupSettings) -> str:
+    """Return the setting from which a server takes its token for the agents."""
+    return "agent-token-file" if get_value(startup.values, "agent-token-file") else "agent-token"
 
 
 def advise_copy(ctx: Context, startup: StartupSettings, key: str, server: Node, name: str) -> Fix:

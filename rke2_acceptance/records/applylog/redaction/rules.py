@@ -104,9 +104,9 @@ _HEADER_PATTERNS = {
         rf"(?m)^[ \t]*+{_UPPERCASE_HEADER_CELL}(?>(?: "
         rf"{{2,}}|\t++){_UPPERCASE_HEADER_CELL})++[ \t]*$"
     ),
-    # The margin of quoted evidence, as in `stdout | cred/passwd`, is no column.
+    # Quoted times of files, as in `stdout | 1799446294 /…/cred/passwd`, are no header.
     "|": re.compile(
-        rf"(?m)^[ \t]*+(?!(?:stdout|stderr|body) \| )(?:\|[ \t]*+)?{_HEADER_CELL}[ \t]*+"
+        rf"(?m)^[ \t]*+(?!stdout \| [0-9]++ /)(?:\|[ \t]*+)?{_HEADER_CELL}[ \t]*+"
         rf"(?>\|[ \t]*+{_HEADER_CELL}[ \t]*+)++\|?[ \t]*$"
     ),
     ",": re.compile(r"(?m)^\"?[\w.-]++\"?(?>,\"?[\w.-]++\"?)++$"),
@@ -271,6 +271,12 @@ REDACTION_RULES = (
     Rule(re.compile(r"K10[0-9a-f]{64}::[^\s\"'\\<>&,;]++"), "K10" + REDACTED_MARKER, ("k10",)),
     # The end of a join token whose beginning was shortened.
     build_prefix_rule(r"(::(?<=[0-9a-f]{4}::)(?:server|node):)(?!\[redacted\])[^\s\"'\\<>&,;]++"),
+    # A row of `cred/passwd` begins with the bare token.
+    Rule(
+        re.compile(r"(?<!\S)\S{1,512}(?=,(?:node,node|server,server),rke2:)"),
+        REDACTED_MARKER,
+        (",rke2:",),
+    ),
     Rule(
         re.compile(r"(?<![A-Za-z0-9.])[a-z0-9]{6}\.[a-z0-9]{16}(?![A-Za-z0-9.])"), REDACTED_MARKER
     ),

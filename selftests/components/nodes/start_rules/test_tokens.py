@@ -7,9 +7,14 @@ import pytest
 from rke2_acceptance.cluster.queries.results import ParseError
 from rke2_acceptance.cluster.transport.adaptation import DATA_DIR
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
-from rke2_acceptance.components.nodes.setting_values import TokenDigest
+from rke2_acceptance.components.nodes.private_files import PrivateFile
+from rke2_acceptance.components.nodes.setting_values import TokenDigest, parse_token
 from rke2_acceptance.components.nodes.start_rules import tokens
-from rke2_acceptance.components.nodes.tokens import PasswdState, parse_passwd_state
+from rke2_acceptance.components.nodes.tokens import (
+    PasswdState,
+    _parse_agent_row,
+    parse_passwd_state,
+)
 from selftests.components.nodes.fake_queries import (
     NO_ANSWER,
     WITHOUT_ETCD,
@@ -175,6 +180,18 @@ def test_the_token_of_a_file_that_was_moved_aside_must_be_taken_back(configured,
     assert_findings(
         check(SERVER, TOKEN, configured={"agent-token": configured}, **options), expected
     )
+
+
+def test_a_file_that_was_moved_aside_needlessly_can_be_moved_back():
+    options = {"passwd": PasswdState.MISSING, "set_aside": TOKEN}
+    steps = check(SERVER, TOKEN, configured={"agent-token": None}, **options)
+    assert_findings(steps, f"FAIL: sudo mv -n {DATA_DIR}/server/passwd {DATA_DIR}/server/cred/")
+
+
+@pytest.mark.parametrize(("field", "token"), [("a-b", "a-b"), ('"a,b"', "a,b"), ('"a""b"', 'a"b')])
+def test_the_file_that_was_moved_aside_is_read_as_csv(field, token):
+    file = PrivateFile("passwd", f"{field},node,node,rke2:agent\n".encode())
+    assert _parse_agent_row(file).password == parse_token(token).password
 
 
 @pytest.mark.parametrize(

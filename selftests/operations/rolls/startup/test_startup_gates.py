@@ -390,6 +390,14 @@ def test_pending_changes_are_shown_without_the_values_of_arguments(lab):
     )
 
 
+@pytest.mark.parametrize(("target", "stops"), [(NEXT_MINOR, False), ("v1.37.2+rke2r1", True)])
+def test_critical_settings_are_compared_as_the_target_reads_them(lab, target, stops):
+    lab.create_roll(target=target)
+    lab.apply(drop_in("cloud-provider-name: external"))
+    findings = lab.build_context("before.configuration").evaluate(check_configuration)
+    assert ("disable-cloud-controller" in str(findings)) == stops
+
+
 def test_a_server_url_that_does_not_answer_only_warns(lab):
     lab.apply(drop_in("server: https://192.0.2.99:9345"))
     context = lab.build_context("next.configuration", "server-2")

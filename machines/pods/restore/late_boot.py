@@ -18,6 +18,10 @@ _PREFIX: Final = "restore-late-boot: "
 
 def verify_late_boot(directory: Path, step: Step) -> None:
     """Restore an old snapshot on one server, and let the other two boot after the last action."""
+    steps = _STEPS
+    if tarballs.is_real_rke2():
+        print_line("left out  agents that follow the old servers, which real ones do not do here")
+        steps = {title: run for title, run in _STEPS.items() if run is not _advance_watches}
     with (
         step(f"{_PREFIX}the web pods never restart, and one replica of CoreDNS always answers"),
         create_operator(directory, SURVIVOR.machine) as operator,
@@ -27,7 +31,7 @@ def verify_late_boot(directory: Path, step: Step) -> None:
         workload.lose_data()
         old_revision = workload.read_revision(SURVIVOR)
         with workload.require_same_containers(), dns_replicas.require_one_replica_answers():
-            run_until_failure(step, _STEPS, operator, _PREFIX)
+            run_until_failure(step, steps, operator, _PREFIX)
         revision = workload.read_revision(SURVIVOR)
         print_line(f"  etcd is at revision {revision}, and was at {old_revision} before")
         if revision >= old_revision:
@@ -46,9 +50,6 @@ def _restore_snapshot(operator: Operator) -> None:
 
 def _advance_watches(_operator: Operator) -> None:
     """Change the old cluster, and wait until the agents have seen its high revision."""
-    if tarballs.is_real_rke2():
-        print_line("left out  agents that follow the old servers, which real ones do not do here")
-        return
     annotate = ("annotate", "pods", "--selector=app=web", "--overwrite", "seen-by=old-servers")
     cluster.kubectl(workload.NAMESPACE_OPTION, *annotate)
     expose = ("expose", "deployment", "web", "--name=only-on-old-servers", "--port=8080")

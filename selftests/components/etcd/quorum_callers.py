@@ -193,7 +193,7 @@ def build_roll(situation, *, failed=(), pending=(), cluster=None):
         return list(pending if NodeStatus.PENDING in statuses else failed)
 
     state = SimpleNamespace(
-        kind=RollKind.UPGRADE, skipped=(), events=(), facts={}, list_nodes=list_nodes
+        kind=RollKind.UPGRADE, target=None, skipped=(), events=(), facts={}, list_nodes=list_nodes
     )
     return roll_context.RollContext(
         cluster or situation.cluster,

@@ -128,18 +128,43 @@ def list_misused_reports(definition: ast.AST) -> Iterator[tuple[ast.stmt, str]]:
         for node in nodes
         if isinstance(node, ast.Assert) and isinstance(node.test, ast.Name)
     }
+    overwritten = {statement for node in nodes for statement in _list_overwritten(node)}
     for node in nodes:
         match node:
             case ast.Expr(ast.Call() as call) | ast.Assert(ast.Call() as call):
                 statement: ast.stmt = node
             case ast.Assign([ast.Name(name)], ast.Call() as call) if node is not definition:
-                if name in read and name not in asserted:
+                if name in read and name not in asserted and node not in overwritten:
                     continue
                 statement = asserted.get(name, node)
             case _:
                 continue
         if _REPORTING_FUNCTION.fullmatch(_get_called_name(call)):
             yield statement, ast.unparse(call.func).partition(".")[0]
+
+
+def _list_overwritten(node: ast.AST) -> Iterator[ast.stmt]:
+    """Yield the assignments in a node's body that are replaced before anything can read them."""
+    body = node.body if isinstance(node, Function | ast.For | ast.If | ast.With) else []
+    # A loop's next pass runs the same statements again.
+    ahead = body * 2 if isinstance(node, ast.For) else body
+    for index, statement in enumerate(body, start=1):
+        match statement:
+            case ast.Assign([ast.Name(name)]) if _is_replaced(name, ahead[index:]):
+                yield statement
+
+
+def _is_replaced(name: str, statements: Iterable[ast.stmt]) -> bool:
+    """Return whether the statements assign to a name before they read it or leave their block."""
+    for statement in statements:
+        for node in ast.walk(statement):
+            is_read = isinstance(node, ast.Name) and node.id == name and type(node.ctx) is ast.Load
+            if is_read or isinstance(node, ast.Break | ast.Continue):
+                return False
+        match statement:
+            case ast.Assign([ast.Name(target)]) if target == name:
+                return True
+    return False
 
 
 def list_reporting_functions(definitions: Collection[ast.AST]) -> Iterator[str]:

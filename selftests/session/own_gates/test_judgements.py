@@ -69,6 +69,22 @@ def test_only_a_check_that_can_be_reached_counts(parse, body, is_judged):
         ("all(item == 3 for item in host)", "all(item.read() for item in host)"),
         ("check_all()", "require_no_findings(check_all())"),
         ("found = check_all()", "found = check_all()\nrequire_no_findings(found)"),
+        (
+            "found = check_all()\nfound = check_all()\nrequire_no_findings(found)",
+            "found = check_all()\nfound += check_all()\nrequire_no_findings(found)",
+        ),
+        (
+            "found = check_all()\nfound = []\nrequire_no_findings(found)",
+            "found = check_all()\nfound = [*found]\nrequire_no_findings(found)",
+        ),
+        (
+            "for _ in host: found = check_all()\nrequire_no_findings(found)",
+            "for _ in host: found = check_all(); require_no_findings(found)",
+        ),
+        (
+            "for _ in host: found = check_all(); host.read()\nrequire_no_findings(found)",
+            "for _ in host: found = check_all(); break\nrequire_no_findings(found)",
+        ),
         ("assert check_all()", "assert not check_all()"),
         ("found = check_all()\nassert found", "found = check_size(host)\nassert found"),
         ("roll.check_health('H7')", "host.check_output('true')"),

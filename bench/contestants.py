@@ -59,8 +59,6 @@ class SuiteContestant:
     """This suite's client, which sends requests concurrently over one bastion connection."""
 
     def __init__(self, testbed: BenchLab) -> None:
-        # These are imported here so that they do not add to the other contestants' memory.
-
         self._testbed = testbed
         self._client = RemoteClient(testbed.cluster, BastionTransport(testbed.cluster))
 
@@ -145,7 +143,6 @@ class TestinfraContestant:
     """
 
     def __init__(self, testbed: BenchLab, backend: str, *, shared: bool = False) -> None:
-
         self._testbed = testbed
         self._sockets = testbed.socket_directory if shared else None
         config = testbed.shared_config if shared else testbed.ssh_config

@@ -98,8 +98,6 @@ def _run_test(gate: Gate, client: RemoteClient, node: Node | None, wait: object)
     if node:
         fixtures["host"] = ClusterHost(client, node.name, get_reader=lambda: reader)
     if "kube" in names:
-        # As in a real run, phase C does not import the kubernetes package.
-
         fixtures["kube"] = BastionApiClient(
             client, may_change=lambda: False, register_secret=str, get_reader=lambda: reader
         )

@@ -117,8 +117,6 @@ class BenchLab:
 
     def record_gate_requests(self) -> None:
         """Run the measured gates once, and store their requests for the contestants' processes."""
-        # The other tools' processes should not have to import the gates.
-
         for phase in GATES:
             sent = record_requests(self.cluster, phase)
             stored = {
@@ -154,8 +152,6 @@ def start_bench_lab(
     Raises:
         BenchLabError: The lab did not start.
     """
-    # The relay needs asyncio, which the measured processes should not have to import.
-
     with ExitStack() as stack:
         directory = Path(stack.enter_context(TemporaryDirectory(prefix="rke2-bench-")))
         options = [f"--reports={directory}", f"--rtt={round_trip * 1000:.0f}ms", f"--nodes={nodes}"]

@@ -153,7 +153,6 @@ class ApiTlsServer:
     def _get_http_server(self, host_name: str) -> Callable[[], asyncio.Protocol]:
         """Return the HTTP server for the host's Kubernetes API, creating it on first use."""
         if host_name not in self._servers:
-            # Importing aiohttp takes as long as starting the rest of the lab, so it is deferred.
 
             async def handle(request: web.BaseRequest) -> web.StreamResponse:
                 try:

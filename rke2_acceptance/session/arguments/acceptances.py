@@ -59,8 +59,6 @@ def read_drill_acceptances(config: pytest.Config) -> dict[str, str]:
 
 def _require_acceptable_in_drill(name: str) -> None:
     """Raise `UsageError` unless a drill can accept the obstacle with this id."""
-    # This module is imported by every pytest run, and most of them accept nothing.
-
     if name not in ACCEPTABLE:
         raise pytest.UsageError(
             f"--accept: a drill cannot accept `{name}`. It can accept {', '.join(ACCEPTABLE)}."

@@ -41,8 +41,6 @@ def _check_disruption(
     context: ReadOnlyContext, nodes: Sequence[Node], kind: DisruptionKind
 ) -> Findings:
     """Return the obstacles that refuse a drill."""
-    # The start rules take time to import, and most runs take no node down.
-
     return check_for_drill(context, nodes, kind)
 
 

@@ -18,8 +18,6 @@ def find_open_restore(run: RunState) -> str:
     # Only SSH can show that a restore has ended.
     if not restore_id or run.cluster.is_api_only:
         return restore_id
-    # Hardly any run gets this far, and these modules are slow to import.
-
     observer = RestoreObserver(run.cluster, PathLookupClient(run.cluster, run.client))
     outcome = find_outcome(restore_id, observer.observe(Attempt()))
     if not outcome:
@@ -31,7 +29,5 @@ def find_open_restore(run: RunState) -> str:
 
 def have_servers_recovered(run: RunState) -> bool:
     """Return whether every server is unsealed, runs and votes again after a restore drill."""
-    # Hardly any run gets this far, and these modules are slow to import.
-
     observer = RestoreObserver(run.cluster, PathLookupClient(run.cluster, run.client))
     return has_recovered(run.cluster, observer.observe(Attempt()))

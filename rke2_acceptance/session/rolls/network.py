@@ -62,8 +62,6 @@ class RollNetworkTest:
         self, roll: RollContext, focus: Collection[str], exclude: Collection[str]
     ) -> list[Finding]:
         """Run the test with new pods, remove them, and return its findings."""
-        # Most rolls have no network test, and each of their steps would pay for importing it.
-
         run = self.run
         signals = run.drills.signal_handler
         assert run.current is not None

@@ -341,8 +341,6 @@ class KubeTransport:
         """Perform the request as an exec, a health check, a write or a read, by its type."""
         deadline, max_bytes = Deadline(request.limit), self._cluster.limits.read_cap_bytes
         if isinstance(request, KubeExec):
-            # The WebSocket library is imported only when the first exec needs it.
-
             with client.acquire_connection(deadline, max_bytes) as connection:
                 execution = websocket_exec.exec_in_pod(
                     connection,

@@ -11,6 +11,8 @@ Each seed draws a sequence of 30 steps for the state machine, which asserts thes
    was superseded. No row rests on a reading from before a roll that has upgraded or replaced its
    node, and an approval names the rows that have changed. A rebuilt cluster gets a new one's steps.
 5. At every tenth end, a checkpoint changes no view.
+
+A failure prints its sequence. Add that to `test_dead_ends.py`.
 """
 
 import pytest

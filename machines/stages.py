@@ -1,4 +1,14 @@
-"""The stages of the acceptance run, and the choice of those that `make machines` runs."""
+"""The stages of the acceptance run, and the choice of those that `make machines` runs.
+
+Stages on real pods share one boot if `--fault` is repeated, with these exceptions:
+
+- `restore-late-boot`, `keep-data` and `keep-data-killed` each need a new lab, because
+  `restore before` stops on a server that was restored before.
+- Only `restore-overwrite` can follow `restore-new-servers`. No upgrade can precede the latter,
+  because its new machines have the original version.
+
+The stage `drill-safety` restores etcd outside the shared apply log, so run it on its own.
+"""
 
 from collections.abc import Sequence
 from enum import StrEnum

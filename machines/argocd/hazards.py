@@ -1,7 +1,8 @@
 """Workloads that are Synced, but that a full sync or the edit of a ConfigMap would change.
 
 Nothing in an Application's status shows any of them. They are all in place at once, so that one
-drill meets every one.
+drill meets every one. Afterwards the stage causes that harm itself, to prove that the audit logs
+show it.
 """
 
 import base64

@@ -15,6 +15,10 @@ from rke2_acceptance.records.applylog.redaction.redact import redact
 class CommandLog:
     """Writes `commands.jsonl`, with `known: false` for commands that the lab does not model.
 
+    Such a command gets the error that a real host would return. A program, package, unit or
+    resource that the lab reports as missing is listed under `absent`. Either mark makes a user's
+    gate UNKNOWN.
+
     The lab invents its own secrets, but a user's test may put a real one into a command.
     """
 

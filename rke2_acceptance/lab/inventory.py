@@ -1,7 +1,8 @@
 """Writes the files that pytest needs to connect to the lab: the inventory and the SSH files.
 
 The inventory is built key by key, so that no key file, alias or path of a simulated inventory can
-reach the suite.
+reach the suite. The lab resolves no address in it, and runs no `ProxyCommand`. The `ssh_config` has
+an alias for each node, and sends every other name and address through the front door too.
 
 Of the files that a simulated inventory names, the lab reads only `hosts_json`. It also differs from
 that inventory in these ways:

@@ -3,6 +3,10 @@
 Run `python -m selftests.machines.unasked REPORTS CLUSTER GATE...` once the apply log has the
 cluster's identity. Each line says that the gate was not measured. These gates cannot normally be
 attested, so the lines count only in runs with `pytest -p selftests.machines.unasked`.
+
+For example, after a first run:
+
+    python -m selftests.machines.unasked reports wetopi-machines E.0 E.1 E.2 E.3 E.4 E.5 E.6 E.7
 """
 
 import sys

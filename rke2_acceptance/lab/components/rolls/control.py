@@ -119,7 +119,10 @@ async def _restart(world: World, message: dict[str, Any]) -> None:
 
 @control_line("reboot")
 async def _reboot(world: World, message: dict[str, Any]) -> None:
-    """Begin to reboot any host, which stays down for `seconds`."""
+    """Begin to reboot any host, which stays down for `seconds`.
+
+    Connections drop and are refused for that long. Files outside `/tmp` and `/run` stay.
+    """
     host = require_host(world, message["reboot"])
     if "seconds" in message:
         world.faults.boot_seconds[host.name] = float(message["seconds"])

@@ -1,4 +1,7 @@
-"""Crosses every obstacle with every caller that measures a cluster or takes a node down."""
+"""Crosses every obstacle with every caller that measures a cluster or takes a node down.
+
+A new question or caller needs its place here.
+"""
 
 import re
 from dataclasses import replace

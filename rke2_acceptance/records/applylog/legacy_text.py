@@ -5,13 +5,14 @@ releases, so they must not change when a message is reworded.
 """
 
 import re
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from typing import Final, NamedTuple
 
 from rke2_acceptance.cluster.inventory.access import ReasonCode
 from rke2_acceptance.cluster.queries.finding_codes import FindingCode
 from rke2_acceptance.common.findings.causes import Cause
 from rke2_acceptance.common.findings.verdicts import Verdict
+from rke2_acceptance.common.messages.times import parse_utc
 from rke2_acceptance.records.applylog.canonical_json import JSON
 from rke2_acceptance.records.applylog.record import (
     GateRecord,
@@ -19,6 +20,7 @@ from rke2_acceptance.records.applylog.record import (
     list_or_empty,
     parse_name_set,
 )
+from rke2_acceptance.records.applylog.restore import PROGRESS, list_rows
 
 _OBSERVED_KEY: Final = "seen"
 _HINT_KEY: Final = "look"
@@ -139,6 +141,39 @@ def infer_health_code(observed: str) -> str:
     """Return the code with which a roll of a release up to 0.7 began a health finding, or ""."""
     match = re.match(r"H\d+\.[\w-]+", observed)
     return match[0] if match else ""
+
+
+def infer_progress(record: GateRecord) -> dict[str, object] | None:
+    """Return the fields of a restore's `Progress` from the facts that release 0.4.0 wrote."""
+    fields: dict[str, object] = {}
+    match record.facts.get("attempt"):
+        case {"id": attempt_id, "server": server, "sha256": digest}:
+            fields["attempt"] = {"id": attempt_id, "server": server, "snapshot_sha256": digest}
+        case str(attempt_id) if attempt_id:
+            fields["attempt"] = {"id": attempt_id}
+    # A `before` may be about another snapshot, or may run while a wiped server has a ready API.
+    servers = list_or_empty(record.facts.get("servers"))
+    if servers and not record.gate.startswith("restore.before."):
+        fields["is_api_ready"] = any(str(text).endswith("/readyz ok") for text in servers)
+    return fields or None
+
+
+def infer_attempt_fields(
+    records: Sequence[GateRecord], began_by: str | None, operator: str
+) -> dict[str, object]:
+    """Return what a `restore before` of release 0.4.0 has logged about its attempt only as text."""
+    fields: dict[str, object] = {}
+    if any(PROGRESS in record.facts for record in records):
+        return fields
+    # That release did not record who began a restore, but it noted a takeover.
+    if not any("have begun this restore" in note for note in list_rows(records, "note")):
+        fields["began_by"] = began_by or operator
+    for record in records:
+        if file := dict_or_empty(record.facts.get("snapshot")).get("file"):
+            fields["snapshot_file"] = str(file)
+    if match := re.search(r", taken (\S+ \S+Z)", "".join(list_rows(records, "file"))):
+        fields["snapshot_taken_at"] = parse_utc(match[1])
+    return fields
 
 
 def get_finding_codes(record: GateRecord) -> list[str | None]:

@@ -1,6 +1,9 @@
 """The facts and fields with which the gates of a restore describe it in the log."""
 
+from collections.abc import Iterable
 from typing import Final
+
+from rke2_acceptance.records.applylog.record import GateRecord, list_or_empty
 
 ACCEPTED: Final = "accepted"
 """Who has accepted the gate's FAIL or UNKNOWN, and why."""
@@ -22,3 +25,9 @@ DRILL_STEP: Final = "drill_step"
 """The next step out of a restore drill that has not finished."""
 NORMAL_START_OF: Final = "normal_start_of"
 """The field of a log line that has the frozen run for which the lead has chosen option 1."""
+
+
+def list_rows(records: Iterable[GateRecord], label: str) -> list[str]:
+    """Return the lines that these gates have shown under a label."""
+    rows = (row for record in records for row in list_or_empty(record.facts.get(ROWS)))
+    return [str(row[-1]) for row in map(list_or_empty, rows) if row[:1] == [label]]

@@ -10,12 +10,11 @@ from typing import Annotated, Final, Literal
 import msgspec
 
 from rke2_acceptance.common.findings.verdicts import Verdict
-from rke2_acceptance.common.messages.times import parse_utc
+from rke2_acceptance.records.applylog.legacy_text import infer_attempt_fields, infer_progress
 from rke2_acceptance.records.applylog.record import (
     GateRecord,
     LineKind,
     LogLine,
-    dict_or_empty,
     list_or_empty,
 )
 from rke2_acceptance.records.applylog.restore import (
@@ -26,7 +25,7 @@ from rke2_acceptance.records.applylog.restore import (
     OUTCOME,
     PROGRESS,
     RESTORE_ID,
-    ROWS,
+    list_rows,
 )
 from rke2_acceptance.records.applylog.state.history import parse_gate_record
 from rke2_acceptance.records.applylog.state.valid_records import get_line_identity
@@ -377,23 +376,8 @@ def _find_outcome(
 def get_progress(record: GateRecord) -> Progress | None:
     """Return what a gate has observed, or None if it has nothing that this release can read."""
     with suppress(msgspec.ValidationError):
-        return msgspec.convert(record.facts.get(PROGRESS) or _convert_old_facts(record), Progress)
+        return msgspec.convert(record.facts.get(PROGRESS) or infer_progress(record), Progress)
     return None
-
-
-def _convert_old_facts(record: GateRecord) -> dict[str, object] | None:
-    """Return the fields of `Progress` from the facts that release 0.4.0 wrote."""
-    fields: dict[str, object] = {}
-    match record.facts.get("attempt"):
-        case {"id": attempt_id, "server": server, "sha256": digest}:
-            fields["attempt"] = {"id": attempt_id, "server": server, "snapshot_sha256": digest}
-        case str(attempt_id) if attempt_id:
-            fields["attempt"] = {"id": attempt_id}
-    # A `before` may be about another snapshot, or may run while a wiped server has a ready API.
-    servers = list_or_empty(record.facts.get("servers"))
-    if servers and not record.gate.startswith("restore.before."):
-        fields["is_api_ready"] = any(str(text).endswith("/readyz ok") for text in servers)
-    return fields or None
 
 
 def _add_run_line(restore: LoggedRestore, run: _StepRun, line: LogLine) -> None:
@@ -438,7 +422,7 @@ def _add_result(
     if restore.state == "open" or run.step == "after":
         restore.problems = problems
     if not restore.nodes:
-        restore.kept = _list_rows(records, "kept") or restore.kept
+        restore.kept = list_rows(records, "kept") or restore.kept
     if run.step == "before" and headline:
         _add_before(restore, run, records)
 
@@ -447,20 +431,6 @@ def _add_before(restore: LoggedRestore, run: _StepRun, records: list[GateRecord]
     """Add what only a `before` that has passed knows."""
     # After the stop, the loss can no longer be listed. After the reset, it would seem to be small.
     if not restore.has_reset and not (restore.loss and restore.outage.noticed_at):
-        restore.loss = [*_list_rows(records, "loss"), *_list_rows(records, "pods")]
-    if any(PROGRESS in record.facts for record in records):
-        return
-    # Release 0.4.0 did not record who began a restore, but it noted a takeover.
-    if not any("have begun this restore" in note for note in _list_rows(records, "note")):
-        restore.attempt.began_by = restore.attempt.began_by or run.operator
-    for record in records:
-        if file := dict_or_empty(record.facts.get("snapshot")).get("file"):
-            restore.attempt.snapshot_file = str(file)
-    if match := re.search(r", taken (\S+ \S+Z)", "".join(_list_rows(records, "file"))):
-        restore.attempt.snapshot_taken_at = parse_utc(match[1])
-
-
-def _list_rows(records: list[GateRecord], label: str) -> list[str]:
-    """Return the lines that these gates have shown under a label."""
-    rows = (row for record in records for row in list_or_empty(record.facts.get(ROWS)))
-    return [str(row[-1]) for row in map(list_or_empty, rows) if row[:1] == [label]]
+        restore.loss = [*list_rows(records, "loss"), *list_rows(records, "pods")]
+    fields = infer_attempt_fields(records, restore.attempt.began_by, run.operator)
+    restore.attempt = msgspec.structs.replace(restore.attempt, **fields)

@@ -6,7 +6,7 @@ from enum import StrEnum
 from ipaddress import IPv4Address, IPv4Network, IPv6Network
 from itertools import chain
 from pathlib import Path
-from typing import ClassVar
+from typing import ClassVar, Final
 
 from rke2_acceptance.cluster.inventory.access import (
     Access,
@@ -21,6 +21,7 @@ from rke2_acceptance.cluster.inventory.limits import Limits
 from rke2_acceptance.cluster.inventory.parts import BUNDLED_PARTS, DEFAULT_PARTS, Cni, Part
 
 __all__ = [
+    "ROLES_BY_NAME",
     "Bastion",
     "Ceph",
     "Cluster",
@@ -133,10 +134,24 @@ class Tofu:
 
 
 class Role(StrEnum):
-    """The role of a node in the cluster."""
+    """The role of a node. It also equals its name in an inventory, `server` or `agent`."""
 
     CONTROL_PLANE = "control-plane"
     WORKER = "worker"
+
+    # Otherwise a test would skip the checks below `if node.role == "server":`, and pass.
+    def __eq__(self, other: object) -> bool:
+        return isinstance(other, str) and ROLES_BY_NAME.get(str(other)) is self
+
+    def __ne__(self, other: object) -> bool:
+        return not self == other
+
+    __hash__ = str.__hash__
+
+
+ROLES_BY_NAME: Final = {"server": Role.CONTROL_PLANE, "agent": Role.WORKER} | {
+    role.value: role for role in Role
+}
 
 
 class StopMethod(StrEnum):
@@ -164,7 +179,7 @@ class Node:
     Attributes:
         name: The host name, which is also the name of the Kubernetes node.
         address: The IP address or DNS name of the node inside the cluster's network.
-        role: Whether it is a server or a worker.
+        role: `control-plane` or `worker`. With `==`, it also matches `server` or `agent`.
         vm: Its Proxmox VM, if the inventory names one.
         vip_priority: Its keepalived priority. The healthy server with the highest one holds the
             VIP.

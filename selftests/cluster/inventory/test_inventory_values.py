@@ -130,3 +130,15 @@ def test_other_odd_numbers_of_control_planes_load(count, good, write):
 def test_a_label_may_have_an_empty_value(good, write):
     cluster = load_inventory(write(good.replace("wetopi.io/role=platform", "wetopi.io/role=")))
     assert cluster.worker_label == Label("wetopi.io/role", "")
+
+
+@pytest.mark.parametrize(
+    ("role", "names"),
+    [(Role.CONTROL_PLANE, {"server", "control-plane"}), (Role.WORKER, {"agent", "worker"})],
+)
+def test_a_role_equals_each_name_that_an_inventory_may_give_it(role, names):
+    for other in ("server", "control-plane", "agent", "worker", "master", "", None):
+        assert (role == other, other == role) == (other in names,) * 2
+        assert (role != other) == (other not in names)
+    assert [other for other in Role if other == role] == [role]
+    assert role in {role.value}

@@ -10,7 +10,7 @@ from typing import Any, Final
 
 from rke2_acceptance.cluster.inventory import values
 from rke2_acceptance.cluster.inventory.access import Rke2Paths
-from rke2_acceptance.cluster.inventory.cluster import GroupVars, Role, StopMethod
+from rke2_acceptance.cluster.inventory.cluster import ROLES_BY_NAME, GroupVars, StopMethod
 from rke2_acceptance.cluster.inventory.health_checks import find_check
 from rke2_acceptance.cluster.inventory.limits import Limits
 from rke2_acceptance.cluster.inventory.parts import (
@@ -41,10 +41,6 @@ DEFAULT_IMAGES: Final = {
     "ceph_writer": "nginx:alpine",
 }
 """The images of the test pods, as the built-in runbook names them."""
-
-_ROLES: Final = {"server": Role.CONTROL_PLANE, "agent": Role.WORKER} | {
-    role.value: role for role in Role
-}
 
 
 class Required(Enum):
@@ -304,7 +300,7 @@ _NODE: Final = Table(
     {
         "name": Key(values.read_host_name, "The name that `kubectl get nodes` shows.", _ALWAYS),
         "role": Key(
-            values.define_choice(_ROLES, "server or agent"),
+            values.define_choice(ROLES_BY_NAME, "server or agent"),
             "Whether the node runs rke2-server or rke2-agent.",
             _ALWAYS,
         ),

@@ -11,7 +11,7 @@ from bench.command import run_suite
 from bench.figures import format_markdown_table, report_goals
 from bench.lab_testbed import start_bench_lab
 
-_MAX_EXTRA_ROUND_TRIPS: Final = 6
+_MAX_ROUND_TRIPS: Final = 28
 _USE_INVENTORY_LIMIT: Final = (
     "import rke2_acceptance.operations.discovery.discover as d; assert d._PARALLEL_COMMANDS; "
     "d._PARALLEL_COMMANDS = d.Limits().parallel_commands"
@@ -20,18 +20,18 @@ _USE_INVENTORY_LIMIT: Final = (
 
 
 def main() -> int:
-    """Print the counts, and return 1 if discovery adds too many on the smallest cluster."""
+    """Print the counts, and return 1 if `--ssh` needs too many on the smallest cluster."""
     parser = argparse.ArgumentParser(prog="python -m bench.discovery", description=__doc__)
     parser.add_argument("--nodes", type=int, nargs="+", default=[6], help="cluster sizes")
     parser.add_argument("--rounds", type=int, default=3, help="counts to take the lowest of")
     options = parser.parse_args()
-    extra = {nodes: _count_extra_round_trips(nodes, options.rounds) for nodes in options.nodes}
-    goal = f"health --ssh adds at most {_MAX_EXTRA_ROUND_TRIPS} round trips"
-    return report_goals([goal] if extra[min(extra)] > _MAX_EXTRA_ROUND_TRIPS else [])
+    counts = {nodes: _count_round_trips(nodes, options.rounds) for nodes in options.nodes}
+    goal = f"health --ssh needs at most {_MAX_ROUND_TRIPS} round trips"
+    return report_goals([goal] if counts[min(counts)] > _MAX_ROUND_TRIPS else [])
 
 
-def _count_extra_round_trips(nodes: int, rounds: int) -> int:
-    """Print the round trips of whole runs, with their logins, and return what `--ssh` adds."""
+def _count_round_trips(nodes: int, rounds: int) -> int:
+    """Print the round trips of whole runs, with their logins, and return those of `--ssh`."""
     with start_bench_lab(nodes, 0.0, "g") as (lab, relay):
         # A discovered cluster has the default limits, so the inventory gets them too.
         inventory = yaml.safe_load(lab.inventory.read_text("utf-8"))
@@ -58,7 +58,7 @@ def _count_extra_round_trips(nodes: int, rounds: int) -> int:
         ("With `--ssh`, at the inventory's limit of concurrent commands", at_same_limit),
     ]
     print(format_markdown_table([f"Health run on {nodes} nodes", "Round trips"], rows))
-    return with_ssh - with_inventory
+    return with_ssh
 
 
 if __name__ == "__main__":

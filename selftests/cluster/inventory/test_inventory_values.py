@@ -141,4 +141,4 @@ def test_a_role_equals_each_name_that_an_inventory_may_give_it(role, names):
         assert (role == other, other == role) == (other in names,) * 2
         assert (role != other) == (other not in names)
     assert [other for other in Role if other == role] == [role]
-    assert role in {role.value}
+    assert hash(role) == hash(role.value)

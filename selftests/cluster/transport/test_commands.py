@@ -1,15 +1,23 @@
 """Tests of a command's result: both streams, the exit code, or why there is none."""
 
 import time
+from concurrent.futures import ThreadPoolExecutor
+from queue import SimpleQueue
 from types import SimpleNamespace
 
 import pytest
 from hypothesis import assume, given
 from hypothesis import strategies as st
 
+from rke2_acceptance.cluster.queries.deadline import Deadline
 from rke2_acceptance.cluster.queries.preamble import OUTPUT_START_MARKER
 from rke2_acceptance.cluster.queries.requests import CommandResult, HostCommand, NoResponse
-from rke2_acceptance.cluster.transport.ssh.channel import CommandExecution, LoginNoiseFilter
+from rke2_acceptance.cluster.transport.ssh.channel import (
+    Channel,
+    CommandExecution,
+    LoginNoiseFilter,
+)
+from rke2_acceptance.cluster.transport.ssh.connection import SshConnection
 from selftests.cluster.transport.conftest import BASTION
 from selftests.cluster.transport.kube_api import assert_no_response
 from selftests.cluster.transport.sockets import Relay
@@ -129,6 +137,30 @@ def test_at_most_eight_commands_at_once_over_all_hosts(site):
     assert site.bastion.gauge.peak <= 8
     assert client.bastion.connections == 1
     assert len(site.bastion.commands + site.cp01.commands + site.cp02.commands) == len(requests)
+
+
+@pytest.mark.parametrize(
+    "meanwhile",
+    [lambda session: None, Channel.close, lambda session: session.connection.close()],
+    ids=["nothing", "the session ends", "the connection ends"],
+)
+def test_a_command_opens_its_session_while_it_waits_for_its_turn(site, monkeypatch, meanwhile):
+    client = site.logged_in_client(parallel_commands=1, reconnect_backoff=0.01)
+    sessions = SimpleQueue()
+    open_session = SshConnection.open_session
+
+    def open_and_report(connection, deadline):
+        sessions.put(session := open_session(connection, deadline))
+        return session
+
+    monkeypatch.setattr(SshConnection, "open_session", open_and_report)
+    with ThreadPoolExecutor() as pool:
+        with client.bastion.acquire_command_slot(Deadline(60), client.bastion.interruptions):
+            result = pool.submit(client.send_uncached, HostCommand("rke-cp01", "exit 7", 60))
+            meanwhile(sessions.get(timeout=60))
+            assert "exit 7" not in site.cp01.commands
+        assert result.result().rc == 7
+    assert site.cp01.commands.count("exit 7") == 1
 
 
 @pytest.mark.thorough

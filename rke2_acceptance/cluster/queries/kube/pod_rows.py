@@ -3,6 +3,7 @@
 import json
 import re
 from collections.abc import Sequence
+from functools import cache
 from typing import Any, Final
 
 from rke2_acceptance.cluster.queries import json_models
@@ -46,6 +47,12 @@ def convert_rows(text: str, fields: Sequence[str]) -> str:
     return json.dumps({"kind": "List", "items": items})
 
 
+@cache
+def _split_path(path: str) -> list[str]:
+    """Return the keys in a field's path, in which a backslash escapes a dot."""
+    return [key.replace("\\", "") for key in re.split(r"(?<!\\)\.", path)]
+
+
 def _parse_row(line: str, fields: Sequence[str]) -> json_models.JsonObject:
     """Rebuild a partial Pod object from one row."""
     cells = line.split("\t")
@@ -53,11 +60,11 @@ def _parse_row(line: str, fields: Sequence[str]) -> json_models.JsonObject:
     if len(cells) != len(fields):
         raise ParseError("a line does not have the expected pod fields")
     for path, cell in zip(fields, cells, strict=True):
-        *parent_keys, key = re.split(r"(?<!\\)\.", path)
+        *parent_keys, key = _split_path(path)
         parent = item
         for parent_key in parent_keys:
             parent = parent.setdefault(parent_key, {})
         if cell:
             is_text = path in _STRING_FIELDS
-            parent[key.replace("\\", "")] = cell if is_text else json_models.parse_json(cell)
+            parent[key] = cell if is_text else json_models.parse_json(cell)
     return item

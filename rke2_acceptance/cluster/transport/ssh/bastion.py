@@ -311,12 +311,10 @@ class BastionTransport:
         self._slots = threading.Semaphore(count)
 
     @contextlib.contextmanager
-    def acquire_command_slot(
-        self, sessions: threading.Semaphore, deadline: Deadline, interruptions: int
-    ) -> Iterator[None]:
+    def acquire_command_slot(self, deadline: Deadline, interruptions: int) -> Iterator[None]:
         """Hold one of the slots for concurrent commands, extending the deadline by the wait."""
         queued_at = time.monotonic()
-        with sessions, self._slots:
+        with self._slots:
             if self.interruptions != interruptions:
                 raise TransportError("not sent: the run was interrupted")
             deadline.extend(time.monotonic() - queued_at)

@@ -184,7 +184,7 @@ class RunnerOwner(Protocol):
     machine_ids: dict[SshConnection, Future[CommandResult]]
 
     def acquire_command_slot(
-        self, sessions: threading.Semaphore, deadline: Deadline, interruptions: int
+        self, deadline: Deadline, interruptions: int
     ) -> contextlib.AbstractContextManager[None]:
         """Hold one of the slots for concurrent commands."""
 
@@ -208,7 +208,8 @@ class HostRunner:
                 self._guard = _IdentityGuard(
                     transport.cluster, node, transport.get_cluster_ca, transport.machine_ids
                 )
-        self._sessions = threading.Semaphore(_MAX_SESSIONS)
+        max_sessions = min(_MAX_SESSIONS, transport.cluster.limits.parallel_commands)
+        self._sessions = threading.Semaphore(max_sessions)
         self._sudo = PasswordlessSudo(name)
 
     @property
@@ -257,18 +258,23 @@ class HostRunner:
                 reading = guard.start_reading(connection) if guard else None
                 ca_check = "" if reads_ca else self._prepare_ca_check(connection, request)
                 start_command = self._choose_starter(connection, request, deadline, ca_check)
-            with transport.acquire_command_slot(self._sessions, deadline, interruptions):
+            with contextlib.ExitStack() as stack:
+                with deadline.paused():
+                    stack.enter_context(self._sessions)
                 try:
-                    session = connection.open_session(deadline)
+                    # Opening the session while other commands still run saves a round trip.
+                    session = stack.enter_context(connection.open_session(deadline))
+                    stack.enter_context(transport.acquire_command_slot(deadline, interruptions))
+                    # The session or its connection may have ended during the wait.
+                    if session.closed:
+                        session = stack.enter_context(connection.open_session(deadline))
                 except ConnectionLostError:
                     if is_last_attempt:
                         raise
                     continue
                 if guard and reading:
-                    with contextlib.ExitStack() as on_error, deadline.paused():
-                        on_error.callback(session.close)
+                    with deadline.paused():
                         guard.require_machine_id(reading)
-                        on_error.pop_all()
                 max_bytes = transport.cluster.limits.read_cap_bytes
                 result = self._execute(
                     CommandExecution(

@@ -3,19 +3,17 @@
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from enum import Enum, auto
-from typing import TYPE_CHECKING, Any, NoReturn, Protocol
+from typing import Any, NoReturn, Protocol
 
 from rke2_acceptance.cluster.queries.findings import Findings, format_findings, require_no_findings
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.drills.step import build_display_fields
+lazy from rke2_acceptance.cluster.inventory.cluster import Cluster, Node
+lazy from rke2_acceptance.cluster.inventory.parts import Part
+lazy from rke2_acceptance.cluster.queries.requests import Client
+lazy from rke2_acceptance.drills.node_return import NodeState
 
-if TYPE_CHECKING:
-    from rke2_acceptance.cluster.inventory.cluster import Cluster, Node
-    from rke2_acceptance.cluster.inventory.parts import Part
-    from rke2_acceptance.cluster.queries.requests import Client
-    from rke2_acceptance.drills.node_return import NodeState
-
-    _ReadStates = Callable[[Cluster, Client, Sequence[Node]], dict[Node, NodeState]]
+type _ReadStates = Callable[[Cluster, Client, Sequence[Node]], dict[Node, NodeState]]
 
 
 class DisruptionKind(Enum):

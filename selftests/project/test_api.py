@@ -100,3 +100,10 @@ def test_the_reference_describes_the_members_that_the_manual_uses():
         if hasattr(getattr(api, name), member):
             section = api_reference.render().partition(f"### `{name}`\n")[2].partition("\n##")[0]
             assert re.search(rf"(?m)^- `{member}\b", section), f"{name}.{member}"
+
+
+def test_the_annotations_of_public_classes_and_functions_can_be_evaluated():
+    for value in (getattr(api, name) for name in api.__all__):
+        if inspect.isclass(value) or inspect.isfunction(value):
+            # This raises `NameError` for a name that is imported only under `TYPE_CHECKING`.
+            assert isinstance(inspect.get_annotations(value), dict)

@@ -141,7 +141,7 @@ class Role(StrEnum):
 
     # Otherwise a test would skip the checks below `if node.role == "server":`, and pass.
     def __eq__(self, other: object) -> bool:
-        return isinstance(other, str) and ROLES_BY_NAME.get(str(other)) is self
+        return ROLES_BY_NAME.get(str(other)) is self if isinstance(other, str) else NotImplemented
 
     def __ne__(self, other: object) -> bool:
         return not self == other
@@ -179,7 +179,7 @@ class Node:
     Attributes:
         name: The host name, which is also the name of the Kubernetes node.
         address: The IP address or DNS name of the node inside the cluster's network.
-        role: `control-plane` or `worker`. With `==`, it also matches `server` or `agent`.
+        role: `control-plane` or `worker`. It equals `server` or `agent` too, but not in a set.
         vm: Its Proxmox VM, if the inventory names one.
         vip_priority: Its keepalived priority. The healthy server with the highest one holds the
             VIP.

@@ -98,6 +98,10 @@ class ForwardingRefusedError(TransportError):
     """A host's sshd does not allow TCP forwarding, or not to that destination."""
 
 
+class SessionRefusedError(TransportError):
+    """A host's sshd has refused a session, for example because `MaxSessions` are open."""
+
+
 class ResponseTooLargeError(TransportError):
     """A response exceeded the size limit."""
 

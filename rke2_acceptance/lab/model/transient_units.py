@@ -3,11 +3,10 @@
 import asyncio
 import re
 import shlex
+from collections.abc import Buffer
 from contextlib import suppress
 from dataclasses import replace
 from typing import Self
-
-lazy from _typeshed import ReadableBuffer
 
 from rke2_acceptance.lab.model import journal
 from rke2_acceptance.lab.model.filesystem import FileError
@@ -35,7 +34,7 @@ class ServiceOutputStream(bytearray):
         self._path = path
         self._partial_line = b""
 
-    def __iadd__(self, data: ReadableBuffer) -> Self:  # type: ignore[override]
+    def __iadd__(self, data: Buffer) -> Self:  # type: ignore[override]
         if self._path:
             self._host.files.write(self._path, bytes(data), "root", append=True)
             return self

@@ -3,6 +3,7 @@
 import hashlib
 from dataclasses import FrozenInstanceError
 from ipaddress import IPv4Address, IPv4Network
+from unittest.mock import ANY
 
 import pytest
 
@@ -141,4 +142,5 @@ def test_a_role_equals_each_name_that_an_inventory_may_give_it(role, names):
         assert (role == other, other == role) == (other in names,) * 2
         assert (role != other) == (other not in names)
     assert [other for other in Role if other == role] == [role]
+    assert role == ANY
     assert hash(role) == hash(role.value)

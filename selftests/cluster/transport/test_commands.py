@@ -1,5 +1,6 @@
 """Tests of a command's result: both streams, the exit code, or why there is none."""
 
+import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
 from queue import SimpleQueue
@@ -12,6 +13,8 @@ from hypothesis import strategies as st
 from rke2_acceptance.cluster.queries.deadline import Deadline
 from rke2_acceptance.cluster.queries.preamble import OUTPUT_START_MARKER
 from rke2_acceptance.cluster.queries.requests import CommandResult, HostCommand, NoResponse
+from rke2_acceptance.cluster.transport.errors import TransportError
+from rke2_acceptance.cluster.transport.ssh import connection
 from rke2_acceptance.cluster.transport.ssh.channel import (
     Channel,
     CommandExecution,
@@ -149,8 +152,8 @@ def test_a_command_opens_its_session_while_it_waits_for_its_turn(site, monkeypat
     sessions = SimpleQueue()
     open_session = SshConnection.open_session
 
-    def open_and_report(connection, deadline):
-        sessions.put(session := open_session(connection, deadline))
+    def open_and_report(self, deadline):
+        sessions.put(session := open_session(self, deadline))
         return session
 
     monkeypatch.setattr(SshConnection, "open_session", open_and_report)
@@ -161,6 +164,31 @@ def test_a_command_opens_its_session_while_it_waits_for_its_turn(site, monkeypat
             assert "exit 7" not in site.cp01.commands
         assert result.result().rc == 7
     assert site.cp01.commands.count("exit 7") == 1
+
+
+def test_a_refused_session_is_awaited_while_another_command_has_one(site, monkeypatch):
+    """This is a host with `MaxSessions 1`, whose first command outlasts the retries."""
+    client = site.logged_in_client()
+    monkeypatch.setattr(connection, "_SESSION_RETRY_SECONDS", 0.0)
+    has_started = threading.Event()
+    site.cp01.behaviours = {"first": has_started.set}
+    with ThreadPoolExecutor() as pool:
+        pool.submit(client.send_uncached, HostCommand("rke-cp01", "first", 60))
+        assert has_started.wait(60)
+        site.cp01.sessions_to_refuse = 5
+        result = client.send_uncached(HostCommand("rke-cp01", "exit 7", 60))
+        client.bastion.interrupt()
+    assert (result.rc, site.cp01.sessions_to_refuse) == (7, 0)
+
+
+def test_a_cancelled_command_opens_no_session(site):
+    client = site.logged_in_client()
+    queued_at = client.bastion.interruptions
+    client.bastion.interrupt()
+    site.cp01.sessions_to_refuse = 1
+    with pytest.raises(TransportError, match="interrupted"):
+        client.bastion.get_host("rke-cp01").run(HostCommand("rke-cp01", "exit 7", 60), queued_at)
+    assert site.cp01.sessions_to_refuse == 1
 
 
 @pytest.mark.thorough

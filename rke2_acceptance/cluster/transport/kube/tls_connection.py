@@ -2,12 +2,10 @@
 
 import io
 import ssl
-from collections.abc import Callable
+from collections.abc import Buffer, Callable
 from contextlib import suppress
 from functools import partial
 from typing import Protocol
-
-lazy from _typeshed import WriteableBuffer
 
 from rke2_acceptance.cluster.inventory.limits import format_timeout
 from rke2_acceptance.cluster.transport.errors import (
@@ -185,7 +183,7 @@ class _RawReader(io.RawIOBase):
         """Return True, because the stream supports reading."""
         return True
 
-    def readinto(self, buffer: WriteableBuffer) -> int:
+    def readinto(self, buffer: Buffer) -> int:
         """Read from the TLS connection into the buffer and return the number of bytes read."""
         view = memoryview(buffer).cast("B")
         data = self._connection.recv(len(view))

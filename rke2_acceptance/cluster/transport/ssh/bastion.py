@@ -315,10 +315,14 @@ class BastionTransport:
         """Hold one of the slots for concurrent commands, extending the deadline by the wait."""
         queued_at = time.monotonic()
         with self._slots:
-            if self.interruptions != interruptions:
-                raise TransportError("not sent: the run was interrupted")
+            self.require_not_interrupted(interruptions)
             deadline.extend(time.monotonic() - queued_at)
             yield
+
+    def require_not_interrupted(self, interruptions: int) -> None:
+        """Raise `TransportError` if the run was interrupted since it had this count."""
+        if self.interruptions != interruptions:
+            raise TransportError("not sent: the run was interrupted")
 
     def _learn_host_keys(self, host: HostRunner) -> None:
         """Connect to the host and to every jump host, as far as possible, to know their keys."""

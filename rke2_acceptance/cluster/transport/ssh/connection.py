@@ -33,6 +33,7 @@ from rke2_acceptance.cluster.transport.errors import (
     ConnectionLostError,
     ForwardingRefusedError,
     ResponseTimeoutError,
+    SessionRefusedError,
     TransportError,
     to_printable_line,
 )
@@ -311,7 +312,7 @@ class SshConnection(KeepaliveTransport):
             except ChannelRefusedError as refusal:
                 if retry_deadline.expired:
                     observed = f"{self.peer.name} refused to open an SSH session ({refusal})"
-                    raise TransportError(
+                    raise SessionRefusedError(
                         observed, hint=Diagnose("see its sshd log and MaxSessions")
                     ) from None
             time.sleep(_SESSION_RETRY_DELAY_SECONDS)

@@ -9,7 +9,7 @@ import contextlib
 import re
 import threading
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from concurrent.futures import Future
 from dataclasses import replace
 from functools import partial
@@ -26,6 +26,7 @@ from rke2_acceptance.cluster.transport.errors import (
     ConnectionLostError,
     ForwardingRefusedError,
     ResponseTimeoutError,
+    SessionRefusedError,
     TransportError,
     add_error_details,
     build_error_finding,
@@ -188,6 +189,9 @@ class RunnerOwner(Protocol):
     ) -> contextlib.AbstractContextManager[None]:
         """Hold one of the slots for concurrent commands."""
 
+    def require_not_interrupted(self, interruptions: int) -> None:
+        """Raise `TransportError` if the run was interrupted since it had this count."""
+
 
 class HostRunner:
     """Runs commands on one host.
@@ -210,6 +214,7 @@ class HostRunner:
                 )
         max_sessions = min(_MAX_SESSIONS, transport.cluster.limits.parallel_commands)
         self._sessions = threading.Semaphore(max_sessions)
+        self._open_sessions: set[Channel] = set()
         self._sudo = PasswordlessSudo(name)
 
     @property
@@ -263,7 +268,7 @@ class HostRunner:
                     stack.enter_context(self._sessions)
                 try:
                     # Opening the session while other commands still run saves a round trip.
-                    session = stack.enter_context(connection.open_session(deadline))
+                    session = stack.enter_context(self._open(connection, deadline, interruptions))
                     stack.enter_context(transport.acquire_command_slot(deadline, interruptions))
                     # The session or its connection may have ended during the wait.
                     if session.closed:
@@ -285,6 +290,30 @@ class HostRunner:
                 guard.require_ca(connection, result)
             return result
         raise AssertionError
+
+    @contextlib.contextmanager
+    def _open(
+        self, connection: SshConnection, deadline: Deadline, interruptions: int
+    ) -> Iterator[Channel]:
+        """Provide a session. If sshd allows only a few, wait until another command has ended."""
+        while True:
+            # A cancelled command must not delay an undo, not even by a round trip.
+            self._transport.require_not_interrupted(interruptions)
+            started = deadline.now()
+            was_busy = bool(self._open_sessions)
+            try:
+                session = connection.open_session(deadline)
+                break
+            except SessionRefusedError:
+                if not (was_busy or self._open_sessions):
+                    raise
+                deadline.extend(deadline.now() - started)
+        self._open_sessions.add(session)
+        try:
+            yield session
+        finally:
+            session.close()
+            self._open_sessions.discard(session)
 
     def _execute(self, execution: CommandExecution) -> CommandResult:
         """Return the command's result, or sudo's refusal if that kept it from running."""

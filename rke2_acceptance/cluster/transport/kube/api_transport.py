@@ -289,8 +289,7 @@ class KubeTransport:
     def _acquire_slot(self, interruptions: int) -> Iterator[None]:
         """Hold one of the slots for concurrent requests, or raise if the run was interrupted."""
         with self._slots, self._relay_slots if self._bastion.uses_relays else nullcontext():
-            if self._bastion.interruptions != interruptions:
-                raise TransportError("not sent: the run was interrupted")
+            self._bastion.require_not_interrupted(interruptions)
             yield
 
     def _get_pooled_client(self, endpoint: Endpoint, ssl_context: ssl.SSLContext) -> KubeHttpClient:

@@ -14,7 +14,7 @@ from rke2_acceptance.cluster.queries.deadline import Deadline
 from rke2_acceptance.cluster.queries.preamble import OUTPUT_START_MARKER
 from rke2_acceptance.cluster.queries.requests import CommandResult, HostCommand, NoResponse
 from rke2_acceptance.cluster.transport.errors import TransportError
-from rke2_acceptance.cluster.transport.ssh import connection
+from rke2_acceptance.cluster.transport.ssh import connection, runner
 from rke2_acceptance.cluster.transport.ssh.channel import (
     Channel,
     CommandExecution,
@@ -166,19 +166,56 @@ def test_a_command_opens_its_session_while_it_waits_for_its_turn(site, monkeypat
     assert site.cp01.commands.count("exit 7") == 1
 
 
-def test_a_refused_session_is_awaited_while_another_command_has_one(site, monkeypatch):
+def test_a_refused_command_asks_again_only_when_another_has_ended(site, monkeypatch):
     """This is a host with `MaxSessions 1`, whose first command outlasts the retries."""
     client = site.logged_in_client()
     monkeypatch.setattr(connection, "_SESSION_RETRY_SECONDS", 0.0)
-    has_started = threading.Event()
+    has_started, is_waiting = threading.Event(), threading.Event()
     site.cp01.behaviours = {"first": has_started.set}
+    host = client.bastion.get_host("rke-cp01")
+    wait = host._session_ended.wait
+    monkeypatch.setattr(host._session_ended, "wait", lambda: is_waiting.set() or wait())
     with ThreadPoolExecutor() as pool:
         pool.submit(client.send_uncached, HostCommand("rke-cp01", "first", 60))
         assert has_started.wait(60)
         site.cp01.sessions_to_refuse = 5
-        result = client.send_uncached(HostCommand("rke-cp01", "exit 7", 60))
-        client.bastion.interrupt()
+        result = pool.submit(client.send_uncached, HostCommand("rke-cp01", "exit 7", 60))
+        assert is_waiting.wait(60)
+        assert site.cp01.sessions_to_refuse == 4
+        site.cp01.sessions_to_refuse = 0
+        host.get_connection(Deadline(60)).close_sessions()
+    assert result.result().rc == 7
+
+
+def test_a_refusal_does_not_count_if_a_session_came_and_went_meanwhile(site, monkeypatch):
+    client = site.logged_in_client()
+    monkeypatch.setattr(connection, "_SESSION_RETRY_SECONDS", 0.0)
+    open_session = SshConnection.open_session
+
+    def be_overtaken(self, deadline):
+        monkeypatch.setattr(SshConnection, "open_session", open_session)
+        assert client.send_uncached(HostCommand("rke-cp01", "exit 0", 60)).rc == 0
+        site.cp01.sessions_to_refuse = 1
+        return open_session(self, deadline)
+
+    monkeypatch.setattr(SshConnection, "open_session", be_overtaken)
+    result = client.send_uncached(HostCommand("rke-cp01", "exit 7", 60))
     assert (result.rc, site.cp01.sessions_to_refuse) == (7, 0)
+
+
+def test_waiting_for_a_session_is_not_counted_against_a_command(site, monkeypatch):
+    client = site.logged_in_client()
+    now = [0.0]
+    monkeypatch.setattr(runner, "Deadline", lambda timeout: Deadline(timeout, lambda: now[-1]))
+    open_session = SshConnection.open_session
+
+    def open_slowly(self, deadline):
+        session = open_session(self, deadline)
+        now.append(100.0)
+        return session
+
+    monkeypatch.setattr(SshConnection, "open_session", open_slowly)
+    assert client.send_uncached(HostCommand("rke-cp01", "exit 7", 60)).rc == 7
 
 
 def test_a_cancelled_command_opens_no_session(site):

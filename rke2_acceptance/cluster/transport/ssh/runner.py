@@ -214,7 +214,8 @@ class HostRunner:
                 )
         max_sessions = min(_MAX_SESSIONS, transport.cluster.limits.parallel_commands)
         self._sessions = threading.Semaphore(max_sessions)
-        self._open_sessions: set[Channel] = set()
+        self._opened_sessions = self._ended_sessions = 0
+        self._session_ended = threading.Condition()
         self._sudo = PasswordlessSudo(name)
 
     @property
@@ -296,24 +297,30 @@ class HostRunner:
         self, connection: SshConnection, deadline: Deadline, interruptions: int
     ) -> Iterator[Channel]:
         """Provide a session. If sshd allows only a few, wait until another command has ended."""
-        while True:
-            # A cancelled command must not delay an undo, not even by a round trip.
-            self._transport.require_not_interrupted(interruptions)
-            started = deadline.now()
-            was_busy = bool(self._open_sessions)
-            try:
-                session = connection.open_session(deadline)
-                break
-            except SessionRefusedError:
-                if not (was_busy or self._open_sessions):
-                    raise
-                deadline.extend(deadline.now() - started)
-        self._open_sessions.add(session)
+        with deadline.paused():
+            while True:
+                # A cancelled command must not delay an undo, not even by a round trip.
+                self._transport.require_not_interrupted(interruptions)
+                ended = self._ended_sessions
+                try:
+                    session = connection.open_session(Deadline(deadline.timeout))
+                    break
+                except SessionRefusedError:
+                    with self._session_ended:
+                        # The refusal counts only if no command had a session during the attempt.
+                        if self._opened_sessions == ended:
+                            raise
+                        if self._ended_sessions == ended:
+                            self._session_ended.wait()
+        with self._session_ended:
+            self._opened_sessions += 1
         try:
-            yield session
+            with contextlib.closing(session):
+                yield session
         finally:
-            session.close()
-            self._open_sessions.discard(session)
+            with self._session_ended:
+                self._ended_sessions += 1
+                self._session_ended.notify_all()
 
     def _execute(self, execution: CommandExecution) -> CommandResult:
         """Return the command's result, or sudo's refusal if that kept it from running."""

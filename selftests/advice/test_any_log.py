@@ -101,6 +101,17 @@ def test_one_command_leads_back_to_done_after_a_roll(roll):
 
 
 @pytest.mark.thorough
+def test_a_long_log_takes_no_repeated_attestation_for_a_change_since_an_approval():
+    steps = [
+        ("approve",),
+        ("run", "-m gate_0"),
+        ("save_checkpoint",),
+        ("drill", "C.6", "is refused"),
+    ]
+    assert find_violation("done", steps, compares_views=True) == ""
+
+
+@pytest.mark.thorough
 def test_the_step_after_a_replacement_is_headed_by_all_of_its_phases():
     log = replay("done", [("replace_with_roll", 1), ("withdraw", "0.3")]).log
     lines = format_remaining_steps(compute_standing(log), log, is_brief=False)

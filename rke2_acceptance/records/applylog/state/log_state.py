@@ -62,6 +62,7 @@ lazy from rke2_acceptance.procedures.model.declarations import Declarations
 lazy from rke2_acceptance.procedures.model.procedure import TaskGraph
 lazy from rke2_acceptance.procedures.model.rules import Rules
 lazy from rke2_acceptance.records.applylog.canonical_json import JSON
+lazy from rke2_acceptance.records.applylog.state.decisions import DecisionTracker
 
 MAX_RECENT_LINES = 4_000  # ten times as many as the whole runbook writes
 _DECISION_KINDS = frozenset({LineKind.LATCH, LineKind.NOTE, LineKind.WITHDRAWAL})
@@ -181,6 +182,7 @@ class LogState:
             HealthHistory(),
         )
         self.alarms = AlarmTracker()
+        self.decisions = DecisionTracker()
         self.failed_digests: dict[str, JSON] = {}  # by key, the code that failed and has not passed
         self.current = ValidRecords()  # what later gates may depend on
         self.historical = ValidRecords(across_restores=True)  # what has been demonstrated
@@ -209,6 +211,7 @@ class LogState:
                     self.current.apply_changed_declarations()
                     self.historical.apply_changed_declarations()
         gates.use_logged_declarations(self.declarations)
+        self.decisions.add_line(line)
         # A roll may be the first to learn from the servers that a restore has ended.
         if line.is_from_roll and OPEN_RESTORE not in line.fields:
             self._add_roll_line(line)

@@ -306,12 +306,8 @@ class HostRunner:
                     session = connection.open_session(Deadline(deadline.timeout))
                     break
                 except SessionRefusedError:
-                    with self._session_ended:
-                        # The refusal counts only if no command had a session during the attempt.
-                        if self._opened_sessions == ended:
-                            raise
-                        if self._ended_sessions == ended:
-                            self._session_ended.wait()
+                    if not self._wait_for_session_end(ended):
+                        raise
         with self._session_ended:
             self._opened_sessions += 1
         try:
@@ -321,6 +317,16 @@ class HostRunner:
             with self._session_ended:
                 self._ended_sessions += 1
                 self._session_ended.notify_all()
+
+    def _wait_for_session_end(self, ended: int) -> bool:
+        """Wait until more than `ended` sessions have ended, or return False if no more can."""
+        with self._session_ended:
+            # A refusal counts only if no command had a session during the attempt.
+            if self._opened_sessions == ended:
+                return False
+            if self._ended_sessions == ended:
+                self._session_ended.wait()
+            return True
 
     def _execute(self, execution: CommandExecution) -> CommandResult:
         """Return the command's result, or sudo's refusal if that kept it from running."""

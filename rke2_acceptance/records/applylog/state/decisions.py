@@ -1,23 +1,19 @@
 """Tracks when each attestation, deviation and edit of a gate last changed.
 
 Every run logs again those that it relies on, and a long log keeps only the last of the repeated
-lines. The kept lines therefore cannot tell what has changed since an approval.
+lines. The kept lines therefore cannot show what has changed since an approval.
 """
 
-import json
-from collections.abc import Collection, Iterator
+from collections.abc import Iterator
 from dataclasses import dataclass, field
 from typing import Final
 
 from rke2_acceptance.cluster.queries.runbook_limits import RAISED_LIMITS_FACT
 from rke2_acceptance.common.findings.verdicts import Verdict
-from rke2_acceptance.records.applylog.declarations import (
-    DECLARED_FIELD,
-    is_edited_pass,
-    parse_declarations,
-)
+from rke2_acceptance.records.applylog.declarations import is_edited_pass
 from rke2_acceptance.records.applylog.describe import ATTESTATION_FACT, Attestation
 from rke2_acceptance.records.applylog.record import LineKind, LogLine, dict_or_empty
+lazy from rke2_acceptance.procedures.model.declarations import Declarations
 
 DEVIATION_PREFIX: Final = "deviation: "
 _EDITED: Final = "new or changed test"
@@ -32,10 +28,19 @@ class DecisionTracker:
 
     def add_line(self, line: LogLine) -> None:
         """Note each decision of the line that differs from the previous one."""
-        for subject, change, content in _list_decisions(line, self._contents):
-            if self._contents.get((subject, change)) != content:
-                self._contents[subject, change] = content
-                self._changed_at[subject, change] = line.seq
+        for subject, change, content in _list_decisions(line):
+            self._update(subject, change, content, line.seq)
+
+    def add_declarations(self, declared: Declarations, seq: int) -> None:
+        """Note each gate whose test differs from the one that was declared before that line."""
+        # An edit that was taken back is a change too.
+        digests: dict[str, object] = {
+            gate_id: None for gate_id, change in self._contents if change == _EDITED
+        }
+        digests |= dict(declared.edits)
+        digests |= {gate.id: (gate.digest, gate.claim) for gate in declared.gates}
+        for gate_id, digest in digests.items():
+            self._update(gate_id, _EDITED, digest, seq)
 
     def group_changes_since(self, seq: int) -> dict[str, list[str]]:
         """Return the subjects of each kind of change after that line, oldest first."""
@@ -45,10 +50,14 @@ class DecisionTracker:
                 changes.setdefault(change, []).append(subject or "the run")
         return changes
 
+    def _update(self, subject: str, change: str, content: object, seq: int) -> None:
+        """Store the content and its line, unless the decision is unchanged."""
+        if self._contents.get((subject, change)) != content:
+            self._contents[subject, change] = content
+            self._changed_at[subject, change] = seq
 
-def _list_decisions(
-    line: LogLine, known: Collection[tuple[str, str]]
-) -> Iterator[tuple[str, str, object]]:
+
+def _list_decisions(line: LogLine) -> Iterator[tuple[str, str, object]]:
     """Yield the subject, the description and the content of each decision in a line."""
     subject, facts = str(line.fields.get("gate") or ""), dict_or_empty(line.fields.get("facts"))
     # An edit is listed as such, and a later PASS of the edited test is no further decision.
@@ -56,18 +65,9 @@ def _list_decisions(
         yield subject, f"{DEVIATION_PREFIX}{line.fields.get('deviation')}", True
     elif line.kind is LineKind.GATE:
         verdict = line.fields.get("verdict")
-        if ATTESTATION_FACT in facts and (stated := Attestation.from_facts(facts)):
-            content = (stated.text, stated.name, facts.get("adopted"), verdict)
+        if ATTESTATION_FACT in facts and (attestation := Attestation.from_facts(facts)):
+            content = (attestation.text, attestation.name, facts.get("adopted"), verdict)
             yield subject, "new attestation", content
         if verdict == Verdict.PASS:
             raised = facts.get(RAISED_LIMITS_FACT)
             yield subject, "a deviation from a limit is new or has ended", raised
-    elif DECLARED_FIELD in line.fields:
-        declared = parse_declarations(json.dumps(line.fields[DECLARED_FIELD]))
-        if declared is None:
-            return
-        # An edit that was taken back is a change too.
-        digests: dict[str, object] = {name: None for name, change in known if change == _EDITED}
-        digests |= dict(declared.edits)
-        digests |= {gate.id: (gate.digest, gate.claim) for gate in declared.gates}
-        yield from ((gate_id, _EDITED, digest) for gate_id, digest in digests.items())

@@ -207,6 +207,7 @@ class LogState:
             declared = json.dumps(line.fields[DECLARED_FIELD])
             if declared != self._declared and parse_declarations(declared) is not None:
                 self._declared = declared
+                self.decisions.add_declarations(self.declarations, line.seq)
                 with gates.override_declarations(self.declarations):
                     self.current.apply_changed_declarations()
                     self.historical.apply_changed_declarations()

@@ -79,7 +79,8 @@ class Limits(AddonLimits, ClusterLimits, NodeLimits, RollLimits):
     connect: float = 10.0
     """Suite: The timeout for the TCP connection, SSH handshake and authentication with a host."""
     command: float = 15.0
-    """Suite: The timeout for a command on a host, unless a more specific limit applies."""
+    """Suite: The timeout for a command on a host, unless a more specific limit applies. Opening its
+    SSH session has the same timeout again, and waiting for a free session does not count."""
     etcd: float = 15.0
     """Suite: The timeout for an `etcdctl` call through `kubectl exec`."""
     kubectl: float = 20.0

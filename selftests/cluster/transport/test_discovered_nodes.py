@@ -2,6 +2,7 @@
 
 import re
 import subprocess
+import threading
 from base64 import b64encode
 from dataclasses import replace
 from ipaddress import IPv4Address
@@ -11,6 +12,7 @@ import pytest
 from rke2_acceptance.cluster.inventory.access import Login
 from rke2_acceptance.cluster.queries.finding_codes import FindingCode
 from rke2_acceptance.cluster.queries.requests import HostCommand
+from rke2_acceptance.cluster.transport.ssh import connection, runner
 from rke2_acceptance.cluster.transport.ssh.runner import MACHINE_ID_COMMAND
 from selftests.cluster.transport.hosts import USER
 from selftests.cluster.transport.kube_api import assert_no_response
@@ -203,6 +205,19 @@ def test_a_node_whose_sudo_needs_a_password_is_not_called_another_machine(kube, 
     discover(client, SECOND, machine_id=MACHINE_ID)
     result = assert_no_response(site.run_command(client, "id", "node0"), "sudo requires a password")
     assert result.reason.code != FindingCode.OTHER_MACHINE
+
+
+def test_a_refused_command_waits_until_the_machine_id_is_read(kube, site, client, monkeypatch):
+    """This is a host with `MaxSessions 1`, on which that reading outlasts the retries."""
+    may_read, read, wait = threading.Event(), runner._IdentityGuard._read, runner.wait
+    monkeypatch.setattr(connection, "_SESSION_RETRY_SECONDS", 0.0)
+    monkeypatch.setattr(runner._IdentityGuard, "_read", lambda *a: may_read.wait(60) and read(*a))
+    monkeypatch.setattr(runner, "wait", lambda futures: may_read.set() or wait(futures))
+    (ca_file := site.folder / "ca.crt").write_bytes(kube.authority.certificate)
+    site.cp02.answers, site.cp02.sessions_to_refuse = NodeShell(ca_file), 1
+    discover(client, SECOND, machine_id=MACHINE_ID)
+    result = site.run_command(client, "exit 7", "node0")
+    assert (result.rc, site.cp02.sessions_to_refuse) == (7, 0)
 
 
 def test_an_inventory_may_give_every_node_a_machine_id(kube, site):

@@ -10,7 +10,7 @@ import re
 import threading
 import time
 from collections.abc import Callable, Iterator
-from concurrent.futures import Future
+from concurrent.futures import Future, wait
 from dataclasses import replace
 from functools import partial
 from typing import Final, NoReturn, Protocol
@@ -269,7 +269,8 @@ class HostRunner:
                     stack.enter_context(self._sessions)
                 try:
                     # Opening the session while other commands still run saves a round trip.
-                    session = stack.enter_context(self._open(connection, deadline, interruptions))
+                    opening = self._open(connection, deadline, interruptions, reading)
+                    session = stack.enter_context(opening)
                     stack.enter_context(transport.acquire_command_slot(deadline, interruptions))
                     # The session or its connection may have ended during the wait.
                     if session.closed:
@@ -294,19 +295,29 @@ class HostRunner:
 
     @contextlib.contextmanager
     def _open(
-        self, connection: SshConnection, deadline: Deadline, interruptions: int
+        self,
+        connection: SshConnection,
+        deadline: Deadline,
+        interruptions: int,
+        reading: Future[CommandResult] | None,
     ) -> Iterator[Channel]:
-        """Provide a session. If sshd allows only a few, wait until another command has ended."""
+        """Provide a session. If sshd allows only a few, wait until another command has ended.
+
+        The `reading` of the machine ID needs a session too.
+        """
         with deadline.paused():
             while True:
                 # A cancelled command must not delay an undo, not even by a round trip.
                 self._transport.require_not_interrupted(interruptions)
                 ended = self._ended_sessions
+                unfinished = [reading] if reading and not reading.done() else []
                 try:
                     session = connection.open_session(Deadline(deadline.timeout))
                     break
                 except SessionRefusedError:
-                    if not self._wait_for_session_end(ended):
+                    if unfinished:
+                        wait(unfinished)
+                    elif not self._wait_for_session_end(ended):
                         raise
         with self._session_ended:
             self._opened_sessions += 1

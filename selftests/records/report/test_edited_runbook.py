@@ -5,6 +5,7 @@ from dataclasses import replace
 
 import pytest
 
+from rke2_acceptance.common.findings.verdicts import Verdict
 from rke2_acceptance.procedures import gates
 from rke2_acceptance.procedures.model.declarations import Declarations
 from rke2_acceptance.records.applylog.declarations import (
@@ -13,13 +14,25 @@ from rke2_acceptance.records.applylog.declarations import (
     describe_edited_pass,
     parse_declarations,
 )
-from rke2_acceptance.records.applylog.record import LineKind
+from rke2_acceptance.records.applylog.record import (
+    ACCEPTED_FIELD,
+    ACCEPTED_LINES_FIELD,
+    Acceptance,
+    LineKind,
+)
 from rke2_acceptance.records.report.console import format_done_lines, format_status_lines
+from rke2_acceptance.records.standing.approvals import find_approval
 from rke2_acceptance.records.standing.decision import compute_standing
 from selftests.records.applylog.log_builder import AT, NODES, LogBuilder, build_record
+from selftests.records.applylog.test_history import read_as_long_log
 from selftests.records.report.test_after_done import approve, attest, list_changes, list_due
 from selftests.records.report.test_approval import add_record
-from selftests.records.report.test_first_screen_of_log import ADA, get_marks, render_signed_text
+from selftests.records.report.test_first_screen_of_log import (
+    ACCEPTANCE,
+    ADA,
+    get_marks,
+    render_signed_text,
+)
 
 DSR, INGRESS = "DSR shown by packet capture", "the ingress answers from outside"
 PERFORMANCE, HUBBLE = "storage: performance", "Hubble sees flows"
@@ -85,7 +98,8 @@ def test_a_row_says_that_its_gate_has_passed_over_its_checks(done):
 def test_an_approval_names_a_row_that_is_gone(done):
     approve(pass_gates(declare(done, EDGE), "edge.1", "edge.2"))
     assert list_changes(declare(done, build_phase("dsr", ""))) == [
-        f'"{INGRESS}" is no longer a row'
+        f'"{INGRESS}" is no longer a row',
+        "edge.2: new, changed or removed test",
     ]
 
 
@@ -158,7 +172,59 @@ def test_an_approval_lists_later_edits_attestations_and_deviations(done):
     done.decide("0.3", "ATTESTED", attested=ADA | {"text": "on staging only"})
     done.add(LineKind.DEVIATION, gate="G.6", deviation="ran by hand")
     assert list_changes(done) == [
-        "C.7, C.8: new or changed test",
+        "C.7, C.8: new, changed or removed test",
         "0.3: new attestation",
         "G.6: deviation: ran by hand",
+    ]
+
+
+def test_an_approval_lists_an_acceptance_that_repeats_earlier_words(done):
+    def accept(node):
+        failure = done.decide(f"D.6[{node}]", "FAIL").lines[-1]
+        acceptance = Acceptance.from_json(ACCEPTANCE, Verdict.FAIL)
+        fields = {ACCEPTED_FIELD: ACCEPTANCE, ACCEPTED_LINES_FIELD: [failure.seq]}
+        done.add(LineKind.DEVIATION, gate="D.6", node=node, deviation=str(acceptance), **fields)
+        return f"D.6[{node}]: deviation: {acceptance}"
+
+    first, second, *_ = NODES["worker"]
+    accept(first)
+    for node in (second, first):
+        approve(done)
+        change = accept(node)
+        assert [text for text in list_changes(done) if "deviation" in text] == [change]
+
+
+@pytest.mark.parametrize("change", [{"removed_on": "2026-12-01"}, {"hosts": ["worker"]}])
+def test_an_approval_lists_a_changed_declaration_each_time(done, change):
+    pass_gates(declare(done, build_phase("")), "edge.1")
+    for fields in (change, {}, change):
+        declare(approve(done), build_phase("", **fields))
+        assert "edge.1: new, changed or removed test" in list_changes(done)
+
+
+def test_a_test_that_has_only_moved_is_no_change_since_an_approval(done):
+    approve(pass_gates(declare(done, build_phase("")), "edge.1"))
+    assert list_changes(declare(done, build_phase("", location="b.py:9"))) == []
+
+
+def test_an_approval_lists_a_deviation_that_had_ended_and_is_back(done):
+    def run_gate(run, deviates):
+        if deviates:
+            done.add(LineKind.DEVIATION, run=run, gate="G.6", deviation="ran by hand")
+        return add_record(done, build_record("G.6"), run=run)
+
+    approve(run_gate("first", deviates=True))
+    assert list_changes(run_gate("second", deviates=True)) == []
+    approve(run_gate("third", deviates=False))
+    assert list_changes(run_gate("fourth", deviates=True)) == ["G.6: deviation: ran by hand"]
+
+
+def test_a_long_log_keeps_each_deviation_of_a_gate(done):
+    approve(done)
+    for text in ("ran by hand", "ran late"):
+        done.add(LineKind.DEVIATION, gate="G.6", deviation=text)
+    log = read_as_long_log(done)
+    assert find_approval(compute_standing(log), log).changes == [
+        "G.6: deviation: ran by hand",
+        "G.6: deviation: ran late",
     ]

@@ -8,15 +8,17 @@ from collections.abc import Iterator
 from dataclasses import dataclass, field
 from typing import Final
 
+from msgspec.structs import astuple, replace
+
 from rke2_acceptance.cluster.queries.runbook_limits import RAISED_LIMITS_FACT
 from rke2_acceptance.common.findings.verdicts import Verdict
 from rke2_acceptance.records.applylog.declarations import is_edited_pass
 from rke2_acceptance.records.applylog.describe import ATTESTATION_FACT, Attestation
-from rke2_acceptance.records.applylog.record import LineKind, LogLine, dict_or_empty
+from rke2_acceptance.records.applylog.record import ACCEPTED_FIELD, LineKind, LogLine, dict_or_empty
 lazy from rke2_acceptance.procedures.model.declarations import Declarations
 
 DEVIATION_PREFIX: Final = "deviation: "
-_EDITED: Final = "new or changed test"
+_EDITED: Final = "new, changed or removed test"
 
 
 @dataclass(slots=True)
@@ -25,11 +27,16 @@ class DecisionTracker:
 
     _contents: dict[tuple[str, str], object] = field(default_factory=dict)
     _changed_at: dict[tuple[str, str], int] = field(default_factory=dict)
+    _deviation_runs: dict[str, dict[str, str]] = field(default_factory=dict)  # by gate and change
 
     def add_line(self, line: LogLine) -> None:
         """Note each decision of the line that differs from the previous one."""
         for subject, change, content in _list_decisions(line):
             self._update(subject, change, content, line.seq)
+            if line.kind is LineKind.DEVIATION:
+                self._deviation_runs.setdefault(subject, {})[change] = line.run
+        if line.kind is LineKind.GATE and line.fields.get("verdict") == Verdict.PASS:
+            self._forget_ended_deviations(str(line.fields.get("gate")), line.run)
 
     def add_declarations(self, declared: Declarations, seq: int) -> None:
         """Note each gate whose test differs from the one that was declared before that line."""
@@ -38,7 +45,7 @@ class DecisionTracker:
             gate_id: None for gate_id, change in self._contents if change == _EDITED
         }
         digests |= dict(declared.edits)
-        digests |= {gate.id: (gate.digest, gate.claim) for gate in declared.gates}
+        digests |= {gate.id: astuple(replace(gate, location="")) for gate in declared.gates}
         for gate_id, digest in digests.items():
             self._update(gate_id, _EDITED, digest, seq)
 
@@ -49,6 +56,12 @@ class DecisionTracker:
             if self._changed_at[subject, change] > seq:
                 changes.setdefault(change, []).append(subject or "the run")
         return changes
+
+    def _forget_ended_deviations(self, gate_id: str, run: str) -> None:
+        """Forget the deviations without which the gate has passed, so that their return is new."""
+        for change, last_run in self._deviation_runs.get(gate_id, {}).items():
+            if last_run != run:
+                self._contents.pop((gate_id, change), None)
 
     def _update(self, subject: str, change: str, content: object, seq: int) -> None:
         """Store the content and its line, unless the decision is unchanged."""
@@ -62,7 +75,11 @@ def _list_decisions(line: LogLine) -> Iterator[tuple[str, str, object]]:
     subject, facts = str(line.fields.get("gate") or ""), dict_or_empty(line.fields.get("facts"))
     # An edit is listed as such, and a later PASS of the edited test is no further decision.
     if line.kind is LineKind.DEVIATION and not is_edited_pass(line):
-        yield subject, f"{DEVIATION_PREFIX}{line.fields.get('deviation')}", True
+        if node := line.fields.get("node"):
+            subject = f"{subject}[{node}]"
+        # No run repeats an acceptance, so another one is new even if it has the same words.
+        change = f"{DEVIATION_PREFIX}{line.fields.get('deviation')}"
+        yield subject, change, line.seq if ACCEPTED_FIELD in line.fields else True
     elif line.kind is LineKind.GATE:
         verdict = line.fields.get("verdict")
         if ATTESTATION_FACT in facts and (attestation := Attestation.from_facts(facts)):

@@ -74,9 +74,10 @@ class LogExcerpt:
     """The newest lines of a log and the older ones that still matter, without their evidence.
 
     `ValidRecords` keeps the evidence of the current verdicts. The older lines that are kept are the
-    first line, every latch, acceptance and note, each gate's last line for each verdict, the last
-    restore, and the steps of runs that were killed, had a failed step or cleaned up after another
-    run. Of the scheduled runs in which nothing changed, only the latest is kept.
+    first line, every latch, acceptance and note, each gate's last line for each verdict and
+    deviation, the last restore, and the steps of runs that were killed, had a failed step or
+    cleaned up after another run. Of the scheduled runs in which nothing changed, only the latest is
+    kept.
     """
 
     max_recent_lines: int | None = MAX_RECENT_LINES  # None keeps every line.
@@ -142,10 +143,8 @@ class LogExcerpt:
         if line.seq == 1 or is_decision or needs_full_history:
             self._retained[line.seq] = ends, [line]
         elif line.kind in {LineKind.GATE, LineKind.CHECK, LineKind.DEVIATION}:
-            self._retained[f"{get_field('gate')} {get_field('node')} {get_field('verdict')}"] = (
-                ends,
-                [line],
-            )
+            outcome = get_field("verdict") or get_field("deviation")
+            self._retained[f"{get_field('gate')} {get_field('node')} {outcome}"] = ends, [line]
         if line.kind is LineKind.STEP:
             steps.append(line)
             if "clocks" in line.fields:

@@ -4,14 +4,17 @@ import re
 import subprocess
 import threading
 from base64 import b64encode
+from concurrent.futures import Future
 from dataclasses import replace
 from ipaddress import IPv4Address
 
 import pytest
 
 from rke2_acceptance.cluster.inventory.access import Login
+from rke2_acceptance.cluster.queries.deadline import Deadline
 from rke2_acceptance.cluster.queries.finding_codes import FindingCode
 from rke2_acceptance.cluster.queries.requests import HostCommand
+from rke2_acceptance.cluster.transport.errors import TransportError
 from rke2_acceptance.cluster.transport.ssh import connection, runner
 from rke2_acceptance.cluster.transport.ssh.runner import MACHINE_ID_COMMAND
 from selftests.cluster.transport.hosts import USER
@@ -218,6 +221,21 @@ def test_a_refused_command_waits_until_the_machine_id_is_read(kube, site, client
     discover(client, SECOND, machine_id=MACHINE_ID)
     result = site.run_command(client, "exit 7", "node0")
     assert (result.rc, site.cp02.sessions_to_refuse) == (7, 0)
+
+
+def test_the_machine_id_is_read_again_after_an_interruption(kube, site, client):
+    (ca_file := site.folder / "ca.crt").write_bytes(kube.authority.certificate)
+    site.cp02.answers = NodeShell(ca_file)
+    discover(client, SECOND, machine_id=MACHINE_ID)
+    ssh = client.bastion.get_host("node0").get_connection(Deadline(60))
+    cancelled = client.bastion.machine_ids[ssh] = Future()
+    client.bastion.interrupt()
+    # The thread of a cancelled reading reports its error only a moment later.
+    late_error = threading.Timer(30, cancelled.set_exception, [TransportError("cancelled")])
+    late_error.start()
+    result = site.run_command(client, "exit 7", "node0")
+    late_error.cancel()
+    assert (result.rc, site.cp02.commands[0]) == (7, MACHINE_ID_COMMAND)
 
 
 def test_an_inventory_may_give_every_node_a_machine_id(kube, site):

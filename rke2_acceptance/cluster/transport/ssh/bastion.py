@@ -296,6 +296,9 @@ class BastionTransport:
         self.interruptions += 1
         for connector in self._list_connectors():
             if connection := connector.current_connection:
+                # The next command, which may be an undo, must not get a cancelled reading's error.
+                if (reading := self.machine_ids.get(connection)) and not reading.done():
+                    self.machine_ids.pop(connection, None)
                 connection.close_sessions()
 
     def close(self) -> None:

@@ -202,21 +202,29 @@ def test_an_approval_lists_a_changed_declaration_each_time(done, change):
         assert "edge.1: new, changed or removed test" in list_changes(done)
 
 
+def test_an_approval_lists_the_gates_of_a_phase_that_has_lost_its_prerequisite(done):
+    declared = build_phase("")
+    approve(pass_gates(declare(done, declared), "edge.1"))
+    declare(done, declared, phases=[declared["phases"][0] | {"after": []}])
+    assert list_changes(done) == ["edge.1: new, changed or removed test"]
+
+
 def test_a_test_that_has_only_moved_is_no_change_since_an_approval(done):
     approve(pass_gates(declare(done, build_phase("")), "edge.1"))
     assert list_changes(declare(done, build_phase("", location="b.py:9"))) == []
 
 
-def test_an_approval_lists_a_deviation_that_had_ended_and_is_back(done):
-    def run_gate(run, deviates):
+@pytest.mark.parametrize("ending_verdict", ["PASS", "FAIL"])
+def test_an_approval_lists_a_deviation_that_had_ended_and_is_back(done, ending_verdict):
+    def run_gate(run, deviates, verdict="PASS"):
         if deviates:
             done.add(LineKind.DEVIATION, run=run, gate="G.6", deviation="ran by hand")
-        return add_record(done, build_record("G.6"), run=run)
+        return add_record(done, build_record("G.6", verdict), run=run)
 
     approve(run_gate("first", deviates=True))
     assert list_changes(run_gate("second", deviates=True)) == []
-    approve(run_gate("third", deviates=False))
-    assert list_changes(run_gate("fourth", deviates=True)) == ["G.6: deviation: ran by hand"]
+    approve(run_gate("third", deviates=False, verdict=ending_verdict))
+    assert "G.6: deviation: ran by hand" in list_changes(run_gate("fourth", deviates=True))
 
 
 def test_a_long_log_keeps_each_deviation_of_a_gate(done):

@@ -12,6 +12,7 @@ from msgspec.structs import astuple, replace
 
 from rke2_acceptance.cluster.queries.runbook_limits import RAISED_LIMITS_FACT
 from rke2_acceptance.common.findings.verdicts import Verdict
+from rke2_acceptance.procedures.model.extension import get_id_prefix
 from rke2_acceptance.records.applylog.declarations import is_edited_pass
 from rke2_acceptance.records.applylog.describe import ATTESTATION_FACT, Attestation
 from rke2_acceptance.records.applylog.record import ACCEPTED_FIELD, LineKind, LogLine, dict_or_empty
@@ -19,6 +20,7 @@ lazy from rke2_acceptance.procedures.model.declarations import Declarations
 
 DEVIATION_PREFIX: Final = "deviation: "
 _EDITED: Final = "new, changed or removed test"
+_MEASURED: Final = (Verdict.PASS, Verdict.FAIL)
 
 
 @dataclass(slots=True)
@@ -35,7 +37,7 @@ class DecisionTracker:
             self._update(subject, change, content, line.seq)
             if line.kind is LineKind.DEVIATION:
                 self._deviation_runs.setdefault(subject, {})[change] = line.run
-        if line.kind is LineKind.GATE and line.fields.get("verdict") == Verdict.PASS:
+        if line.kind is LineKind.GATE and line.fields.get("verdict") in _MEASURED:
             self._forget_ended_deviations(str(line.fields.get("gate")), line.run)
 
     def add_declarations(self, declared: Declarations, seq: int) -> None:
@@ -45,7 +47,10 @@ class DecisionTracker:
             gate_id: None for gate_id, change in self._contents if change == _EDITED
         }
         digests |= dict(declared.edits)
-        digests |= {gate.id: astuple(replace(gate, location="")) for gate in declared.gates}
+        phase_prerequisites = {phase.name.lower(): phase.after for phase in declared.phases}
+        for gate in declared.gates:
+            inherited = phase_prerequisites.get(get_id_prefix(gate.id))
+            digests[gate.id] = astuple(replace(gate, location="")), inherited
         for gate_id, digest in digests.items():
             self._update(gate_id, _EDITED, digest, seq)
 
@@ -58,7 +63,7 @@ class DecisionTracker:
         return changes
 
     def _forget_ended_deviations(self, gate_id: str, run: str) -> None:
-        """Forget the deviations without which the gate has passed, so that their return is new."""
+        """Forget the deviations without which the gate has run, so that their return is new."""
         for change, last_run in self._deviation_runs.get(gate_id, {}).items():
             if last_run != run:
                 self._contents.pop((gate_id, change), None)

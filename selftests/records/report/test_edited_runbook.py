@@ -214,8 +214,15 @@ def test_a_test_that_has_only_moved_is_no_change_since_an_approval(done):
     assert list_changes(declare(done, build_phase("", location="b.py:9"))) == []
 
 
-@pytest.mark.parametrize("ending_verdict", ["PASS", "FAIL"])
-def test_an_approval_lists_a_deviation_that_had_ended_and_is_back(done, ending_verdict):
+REPAIRED = [
+    '"Argo CD reconciles from Git" is measured',
+    '"Git keeps the desired state" is measured',
+    "the Definition of Done is complete",
+]
+
+
+@pytest.mark.parametrize(("ending_verdict", "others"), [("PASS", []), ("FAIL", REPAIRED)])
+def test_an_approval_lists_a_deviation_that_had_ended_and_is_back(done, ending_verdict, others):
     def run_gate(run, deviates, verdict="PASS"):
         if deviates:
             done.add(LineKind.DEVIATION, run=run, gate="G.6", deviation="ran by hand")
@@ -224,7 +231,8 @@ def test_an_approval_lists_a_deviation_that_had_ended_and_is_back(done, ending_v
     approve(run_gate("first", deviates=True))
     assert list_changes(run_gate("second", deviates=True)) == []
     approve(run_gate("third", deviates=False, verdict=ending_verdict))
-    assert "G.6: deviation: ran by hand" in list_changes(run_gate("fourth", deviates=True))
+    changes = list_changes(run_gate("fourth", deviates=True))
+    assert changes == [*others, "G.6: deviation: ran by hand"]
 
 
 def test_a_long_log_keeps_each_deviation_of_a_gate(done):

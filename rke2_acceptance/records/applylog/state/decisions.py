@@ -82,8 +82,8 @@ def _list_decisions(line: LogLine) -> Iterator[tuple[str, str, object]]:
     if line.kind is LineKind.DEVIATION and not is_edited_pass(line):
         if node := line.fields.get("node"):
             subject = f"{subject}[{node}]"
-        # No run repeats an acceptance, so another one is new even if it has the same words.
         change = f"{DEVIATION_PREFIX}{line.fields.get('deviation')}"
+        # No run repeats an acceptance, so another one is new even if it has the same words.
         yield subject, change, line.seq if ACCEPTED_FIELD in line.fields else True
     elif line.kind is LineKind.GATE:
         verdict = line.fields.get("verdict")

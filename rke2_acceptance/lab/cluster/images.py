@@ -50,7 +50,7 @@ IMAGES = {
     ),
     "cilium": Image(
         container_programs={
-            "cilium-health": "cilium.tools.run_cilium_health",
+            "cilium-health": "cilium.health.run_cilium_health",
             "cilium-dbg": "cilium.history.run_cilium_dbg",
         }
     ),

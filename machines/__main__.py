@@ -17,6 +17,7 @@ from machines import (
     topology,
 )
 from machines.build import build_layers, require_root
+from machines.cilium.directory import get_cilium_dir
 from machines.console import print_line
 from machines.container import Container
 from machines.errors import LabError
@@ -31,6 +32,7 @@ def main(arguments: list[str] | None = None) -> int:
         if options.run in {_handle_build, _handle_up, _handle_acceptance}:
             # A wrong directory must not cost the lab that is running.
             tarballs.list_tarballs()
+            get_cilium_dir()
         status: int = options.run(options)
     except LabError as error:
         sys.stderr.write(f"machines: {error}\n")

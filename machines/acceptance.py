@@ -38,6 +38,8 @@ from machines import (
 )
 from machines.argocd.stage import verify_argocd
 from machines.build import build_layers
+from machines.cilium.directory import get_cilium_dir
+from machines.cilium.stage import verify_cilium_phases
 from machines.commands import format_tail, run_command
 from machines.console import print_line
 from machines.errors import LabError
@@ -237,20 +239,17 @@ class AcceptanceRun:
                 raise UnexpectedResultError(f"the drills {repeated} got a new verdict")
 
     def _verify_worker_phases(self, *, after_drills: bool) -> None:
-        """Verify phases D, D2 and W, except for the gates that need a real Cilium."""
+        """Verify phases E, D, D2 and W."""
         reports = self.folder / "reports"
-        with self.counter.step("workers join"):
-            lab.start_lab(topology.Phase.D)
-            suite.attest_unsupported_gates(reports, UNSUPPORTED_E_GATES)
+        if get_cilium_dir():
+            verify_cilium_phases(self.folder, self.counter.step, self._run_pytest)
+        else:
+            self._verify_workers_without_cilium(reports)
         with self.counter.step("joined: every gate of phases B and C is still PASS, exit 0"):
             self._require_all_pass("joined-control-planes", READ_ONLY_SELECTION)
-        with self.counter.step("joined: phase D and the supported gates of D2 PASS, exit 0"):
-            self._require_all_pass("joined", WORKERS_JOINED_SELECTION)
-            # E.6 counts only if it was recorded after the log saw the workers join.
-            suite.attest_unsupported_gates(reports, ("E.6", *UNSUPPORTED_D2_GATES))
         if after_drills:
             self._verify_phase_c_again("D")
-        with self.counter.step("health: every check except Cilium and Hubble passes, exit 0"):
+        with self.counter.step("health: every check that the lab supports passes, exit 0"):
             health.prepare_for_health_run()
             health.require_health_passes(self._copy_reports("health"))
         with self.counter.step("drain and reboot of workers: every gate PASS, exit 0"):
@@ -264,6 +263,16 @@ class AcceptanceRun:
             self._require_expectation(
                 build_f0_expectation(gateway_plan.get_plan_sha256()), reports=reports
             )
+
+    def _verify_workers_without_cilium(self, reports: Path) -> None:
+        """Verify phases D and D2, and attest the gates that need a real Cilium."""
+        with self.counter.step("workers join"):
+            lab.start_lab(topology.Phase.D)
+            suite.attest_unsupported_gates(reports, UNSUPPORTED_E_GATES)
+        with self.counter.step("joined: phase D and the supported gates of D2 PASS, exit 0"):
+            self._require_all_pass("joined", WORKERS_JOINED_SELECTION)
+            # E.6 counts only if it was recorded after the log saw the workers join.
+            suite.attest_unsupported_gates(reports, ("E.6", *UNSUPPORTED_D2_GATES))
 
     def _verify_ceph_routing(self) -> None:
         """Verify the gates of phase F1 before and after Ceph routing is enabled."""

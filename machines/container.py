@@ -160,7 +160,8 @@ done
         """Create what a kubelet needs outside the machine, and return the options for nspawn."""
         # The node has no resolver, so a pull from any registry but the lab's fails at once.
         self.write_file("/etc/resolv.conf", "nameserver 127.0.0.1\n")
-        options = ["--capability=all", "--system-call-filter=@keyring bpf", "--resolv-conf=off"]
+        options = ["--capability=all", "--resolv-conf=off"]
+        options.append("--system-call-filter=@keyring bpf perf_event_open")
         # With all capabilities, a unit could otherwise load modules into the host's kernel.
         options.append("--system-call-filter=~@module")
         for path in _PATHS_OUTSIDE_OVERLAY:

@@ -13,12 +13,12 @@ from typing import Any, Final
 import yaml
 
 from machines import cluster, commands, dirs, lab, network, tarballs, topology, workers
+from machines.cilium.directory import get_cilium_dir
 from machines.commands import format_tail
 from machines.container import Container
 from machines.suite import UnexpectedResultError
 lazy from machines.topology import Machine
 
-_SKIPPED_CHECKS: Final = frozenset({"cilium", "hubble"})
 # The machines share the host's clock, disk and memory, and the lab cannot change their state.
 WAIVED_FINDINGS: Final = ("H12.unsynchronized", "H9.fsync", "H9.commit")
 _LIMIT_OVERRIDES: Final = {"disk_free_percent": 1, "memory_available_percent": 1}
@@ -85,13 +85,15 @@ def write_health_inventory(limits: Mapping[str, float] | None = None) -> Path:
 def run_health_command(
     reports: Path, *options: str, limits: Mapping[str, float] | None = None
 ) -> subprocess.CompletedProcess[str]:
-    """Run every check that needs no Cilium. The output is saved beside the reports directory."""
+    """Run every check that the lab supports. The output is saved beside the reports directory."""
+    if not get_cilium_dir() or lab.LabState.load().real_pods:
+        options = ("--skip-check=cilium,hubble", *options)
     result = commands.run_command(
         [
             *network.build_nsenter_prefix(network.WORKSTATION_NAMESPACE),
             *(str(Path(sys.executable).with_name("rke2-acceptance")), "health"),
             *(f"--inventory={write_health_inventory(limits)}", f"--reports={reports}"),
-            *(f"--skip-check={','.join(sorted(_SKIPPED_CHECKS))}", *options),
+            *options,
         ],
         cwd=dirs.PROJECT_ROOT,
         timeout=300.0,

@@ -34,6 +34,8 @@ from machines import (
     workstation,
 )
 from machines.build import build_layers, require_root
+from machines.cilium.directory import get_cilium_dir
+from machines.cilium.installation import install_cilium
 from machines.console import print_line, progress_step
 from machines.container import Container
 from machines.errors import LabError
@@ -167,8 +169,11 @@ def _advance_to_phase(phase: topology.Phase, layers: Layers) -> None:
     """Carry out the operator's steps of phase D or F, once the previous phase is complete."""
     if LabState.load().real_pods:
         pod_cluster.complete_cluster(read_join_token())
+    elif get_cilium_dir():
+        install_cilium()
+        workers.join_workers(read_join_token(), has_cilium=True)
     elif phase is topology.Phase.D:
-        workers.join_workers(read_join_token())
+        workers.join_workers(read_join_token(), has_cilium=False)
         ceph_routing.create_bastion_checkout()
         if not tarballs.is_real_rke2():
             gateway_plan.prepare_gateway_plan()

@@ -28,14 +28,16 @@ _FIRST_SERVER: Final = Container(topology.CONTROL_PLANES[0])
 _USER_ID: Final = 1000
 
 
-def join_workers(token: str) -> None:
+def join_workers(token: str, *, has_cilium: bool) -> None:
     """Bring a healthy cluster to the end of phase D by joining the workers with `token`.
+
+    Without a real Cilium, placeholders take the place of its objects.
 
     Raises:
         LabError: A component did not start. The message includes its journal.
     """
     with progress_step("installing the objects of Cilium and of RKE2's charts"):
-        for name in ("cilium", "placeholders"):
+        for name in ("placeholders",) if has_cilium else ("cilium", "placeholders"):
             apply_manifest(name)
         provision_bastion()
     if not tarballs.is_real_rke2():
@@ -43,10 +45,12 @@ def join_workers(token: str) -> None:
     taint_servers()
     start_agents(token)
     with progress_step("waiting for Ready nodes, their pods and DNS"):
-        wait_until_passing(check_nodes_ready)
-        _create_cilium_nodes()
+        timeout = tarballs.scale_timeout(_SETTLE_TIMEOUT_SECONDS)
+        wait_until_passing(check_nodes_ready, timeout)
+        if not has_cilium:
+            _create_cilium_nodes()
         apply_manifest("workload")
-        wait_until_passing(check_workers_healthy)
+        wait_until_passing(check_workers_healthy, timeout)
 
 
 def _complete_stand_in() -> None:

@@ -8,6 +8,8 @@ from pathlib import Path
 from typing import Final
 
 from machines import conda, dirs, gobuild, layer, tarballs, topology
+from machines.cilium import directory as cilium_directory
+from machines.cilium import images as cilium_images
 from machines.commands import run_command
 from machines.console import progress_step
 from machines.guest import components
@@ -19,6 +21,10 @@ from machines.releases import collect_programs, list_pod_lab_versions
 BUSYBOX_IMAGE: Final = "busybox:1.36"
 """The name under which the suite expects busybox. The program is Debian's static build."""
 _SOURCE_DIR: Final = Path(__file__).parent
+_RECIPE_PATTERNS: Final = (
+    *("layer.py", "images.py", "real_rke2.py", "../cilium/images.py"),
+    *("files/*", "charts/**/*.yaml"),
+)
 _RUNTIME_DIR: Final = Path(
     f"var/lib/rancher/rke2/data/{topology.POD_LAB_VERSION.replace('+', '-')}-0123456789ab/bin"
 )
@@ -63,6 +69,8 @@ def build_pods_layer(image: Path, runtime_layer: Path) -> Path:
             real_rke2.install_release(root)
         else:
             _install_runtime(root, paths | {"kubectl": installed / "kubectl"})
+        if cilium := cilium_directory.get_cilium_dir():
+            cilium_images.install_files(root, cilium, paths["helm"])
         charts = root / layer.LIBRARY_DIR / "charts"
         for chart in (_SOURCE_DIR / "charts").iterdir():
             pack_chart(chart, charts / f"{chart.name}.tgz")
@@ -95,7 +103,8 @@ def _compute_cache_key(runtime_layer: Path) -> str:
     recipe = (runtime_layer.name, release_keys, conda.HELM_PACKAGES, tarballs.list_tarballs())
     digest = hashlib.sha256(repr(recipe).encode())
     digest.update(gobuild.CONTROLLERS_MODULE.compute_cache_key().encode())
-    for pattern in ("layer.py", "images.py", "real_rke2.py", "files/*", "charts/**/*.yaml"):
+    digest.update(repr(cilium_directory.list_file_versions()).encode())
+    for pattern in _RECIPE_PATTERNS:
         for path in sorted(_SOURCE_DIR.glob(pattern)):
             digest.update(path.read_bytes())
     return digest.hexdigest()[:16]
@@ -159,6 +168,8 @@ def _write_images(
         store.add_image("rancher/hardened-etcd:*", [etcd])
         tools = {name: paths[name] for name in _RUNTIME_NAMES}
         real_rke2.write_images(store, releases, tools, [busybox, libraries], charts)
+    if cilium := cilium_directory.get_cilium_dir():
+        cilium_images.write_images(store, cilium, system[1], [busybox, libraries])
     for version, release in releases.items():
         store.add_image(components.get_etcd_image(version), [etcd])
         store.add_image(components.get_kubernetes_image(version), [busybox, libraries])

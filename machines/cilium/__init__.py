@@ -1,0 +1,1 @@
+"""The mode of the lab that runs a real Cilium on a real RKE2."""

@@ -7,10 +7,10 @@ import pytest
 from rke2_acceptance.cluster.inventory.loader import load_inventory
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.components.cilium.connectivity import (
-    ConnectivityParser,
     build_connectivity_command,
     check_connectivity_passed,
 )
+from rke2_acceptance.components.cilium.connectivity_report import ConnectivityParser
 from selftests.lab.running_lab import connect_to_lab, run
 from selftests.scenarios.replay import ROOT
 
@@ -18,17 +18,18 @@ pytestmark = pytest.mark.thorough
 
 
 CLUSTER = load_inventory(ROOT / "inventories" / "wetopi.yaml")
-TEST_NAMESPACES = {"cilium-test-1", "cilium-test-ccnp1", "cilium-test-ccnp2"}
+TEST_NAMESPACES = {f"cilium-test-{suffix}" for suffix in (1, 2, 3, 4, "ccnp1", "ccnp2")}
 
 
-async def run_connectivity_test(lab, limit=30.0):
+async def run_connectivity_test(lab, limit=30.0, options=""):
     """Run the connectivity test, and return its report and whether its output was streamed.
 
     The lab logs a command when it ends, so a line that arrives before that was streamed.
     """
     limits = replace(CLUSTER.limits, connectivity_test=limit, connectivity_end=1.0)
+    arguments = f"connectivity test --verbose --test-concurrency=4 {options}"
     line = build_connectivity_command(
-        replace(CLUSTER, limits=limits), "connectivity test --verbose", limits.connectivity_test
+        replace(CLUSTER, limits=limits), arguments, limits.connectivity_test
     ).command
     reader = ConnectivityParser()
     command_log = lab.lab.run_directory / "commands.jsonl"
@@ -67,15 +68,23 @@ def test_a_passing_run_streams_its_output_and_leaves_its_namespaces(tmp_path):
         async with connect_to_lab(tmp_path, "d2") as lab:
             report, was_streamed = await run_connectivity_test(lab)
             assert check_connectivity_passed(report) == ()
-            assert report.totals[0].tests == len(report.tests) == 23
-            assert len(report.skipped) == report.totals[0].skipped == 7
+            assert report.announced == (7, 7, 7, 6, 3)
+            assert sum(totals.tests for totals in report.totals) == len(report.tests) == 23
+            assert sum(totals.skipped for totals in report.totals) == len(report.skipped) == 7
             assert was_streamed
             names = {
                 item["metadata"]["name"] for item in lab.lab.world.objects.iterate("Namespace")
             }
             assert names >= TEST_NAMESPACES
-            second_report, _ = await run_connectivity_test(lab)
+            options = "--test-concurrency=1 --external-target=a.example --external-ip 192.0.2.1"
+            second_report, _ = await run_connectivity_test(lab, options=options)
             assert check_connectivity_passed(second_report) == ()
+            assert second_report.announced == (30,)
+            options = "--test '!l7' --test '!fqdns,!/pod-to-cidr'"
+            filtered, _ = await run_connectivity_test(lab, options=options)
+            (finding,) = check_connectivity_passed(filtered)
+            for name in ("echo-ingress-l7", "to-fqdns", "no-policies/pod-to-cidr"):
+                assert f"test {name} is filtered out" in finding.identity
 
     run(test())
 
@@ -89,6 +98,7 @@ def test_a_passing_run_streams_its_output_and_leaves_its_namespaces(tmp_path):
             "FAIL",
             "tests failed (`check-log-errors`",
         ),
+        (("connectivity-fails", ["health"]), "FAIL", "`health` gave up"),
         (("connectivity-filtered", None), "FAIL", "ran no test at all"),
         (("connectivity-filtered", ["health"]), "FAIL", "a filter left out tests: `health`"),
         (("connectivity-single-node", None), "FAIL", "a single node"),

@@ -31,7 +31,7 @@ GATES_WITH_PODS = [
 ]
 # The gates that need only the API. They run unless the scenario lists its own gates.
 API_ONLY_GATES = "D2.nodes,D2.labels,D2.coredns,D2.operator,D2.agents,D2.kube-proxy,D2.ciliumnodes"
-TEST_NAMESPACES = {"cilium-test-1", "cilium-test-ccnp1", "cilium-test-ccnp2"}
+TEST_NAMESPACES = {f"cilium-test-{suffix}" for suffix in (1, 2, 3, 4, "ccnp1", "ccnp2")}
 # The scenarios in which the connectivity test creates them. The others use a canned reply.
 SCENARIOS_WITH_NAMESPACES = {
     "a-node-apart",

@@ -96,7 +96,7 @@ def test_pods_reach_pods_services_and_the_world(
     report = run_connectivity_test(
         sandbox,
         follow,
-        arguments="connectivity test --verbose",
+        arguments="connectivity test --verbose --test-concurrency=4",
         within=run.cluster.limits.connectivity_test,
     )
     summary = connectivity.summarize_connectivity_test(report)

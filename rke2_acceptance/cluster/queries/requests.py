@@ -353,13 +353,15 @@ class NoResponse:
     """The result of a request that returned nothing that a check can evaluate.
 
     Typical causes are a lost connection, a missing permission and a timeout. `reason` explains the
-    cause to the operator in one sentence.
+    cause to the operator in one sentence. `stdout` is what a streamed command had printed by then,
+    which is only kept as evidence.
     """
 
     request: Request
     reason: str
     at: datetime
     seconds: float
+    stdout: bytes = field(default=b"", repr=False)
 
 
 def is_short_lived(request: Request) -> bool:

@@ -326,11 +326,27 @@ class RemoteClient:
     def stream(self, request: HostCommand, on_line: Callable[[str | None], None]) -> Result:
         """Run a long command without using the cache, and call `on_line` for each line.
 
-        `on_line` is called with None while there is no output.
+        `on_line` is called with None while there is no output. If the command is interrupted or
+        its connection is lost, its output so far is still recorded as evidence.
         """
         self.on_send([request])
         self.bastion.load_credentials()
-        result = stream_command(self.bastion, request, on_line)
+        stopwatch, output = Stopwatch(), bytearray()
+        max_bytes = 0 if request.secret else self.bastion.cluster.limits.read_cap_bytes
+
+        def keep_line(line: str | None) -> None:
+            if line is not None and len(output) < max_bytes:
+                output.extend(f"{line}\n".encode())
+            on_line(line)
+
+        try:
+            result = stream_command(self.bastion, request, keep_line)
+        except BaseException:
+            reason = "it was interrupted"
+            self.record_evidence(NoResponse(request, reason, *stopwatch.read(), bytes(output)))
+            raise
+        if isinstance(result, NoResponse):
+            result = replace(result, stdout=bytes(output))
         self.record_evidence(result)
         return result
 

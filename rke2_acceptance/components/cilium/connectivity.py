@@ -1,14 +1,8 @@
-"""Runs `cilium connectivity test` (v0.19), and parses and checks its report (D2.connectivity).
-
-The test runs with `--verbose`, because only that lists the scenarios and actions of tests that
-passed. The symbols `❌` and `🟥` also appear in steps that are retried, so they count only in the
-final report. The JUnit file is not used: it has neither scenarios nor skip reasons, so a run on a
-single node would pass.
-"""
+"""Runs `cilium connectivity test`, and checks its report (D2.connectivity)."""
 
 import re
 from collections.abc import Iterator
-from dataclasses import dataclass, field, replace
+from dataclasses import replace
 from functools import partial
 from typing import Any, Final
 
@@ -23,6 +17,7 @@ from rke2_acceptance.cluster.queries.findings import (
     combine_findings,
 )
 from rke2_acceptance.cluster.queries.identities import identify
+from rke2_acceptance.cluster.queries.kube.pods import Pods
 from rke2_acceptance.cluster.queries.requests import HostCommand, NoResponse, StreamCommand
 from rke2_acceptance.cluster.queries.results import (
     Unknown,
@@ -31,13 +26,15 @@ from rke2_acceptance.cluster.queries.results import (
     require_known,
     value_or_unknown,
 )
+from rke2_acceptance.cluster.queries.subjects import Kind, Subject
 from rke2_acceptance.common.findings.causes import Cause
 from rke2_acceptance.common.findings.repairs import Effect
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.common.messages.incidentals import mask_counters
-from rke2_acceptance.common.messages.text import format_first_names, format_omitted, shorten
+from rke2_acceptance.common.messages.text import format_first_names, format_omitted
 from rke2_acceptance.components.cilium.connectivity_history import (
     DROP_TEST,
+    EARLIER_EVENTS,
     LOG_TEST,
     CiliumHistory,
     CiliumState,
@@ -46,6 +43,10 @@ from rke2_acceptance.components.cilium.connectivity_history import (
     check_no_new_log_errors,
     check_no_new_restarts,
 )
+from rke2_acceptance.components.cilium.connectivity_report import (
+    ConnectivityParser,
+    ConnectivityReport,
+)
 from rke2_acceptance.components.cilium.connectivity_start import (
     require_cli_with_cis_support,
     require_no_other_test,
@@ -53,45 +54,9 @@ from rke2_acceptance.components.cilium.connectivity_start import (
 from rke2_acceptance.components.cilium.lan import ALLOW_PROBES
 from rke2_acceptance.components.pods.system_components import CILIUM_TEST_NAMESPACE_PREFIX
 from rke2_acceptance.drills.sandbox.dry_run import DryRunSandbox
+from rke2_acceptance.drills.sandbox.sandbox import Sandbox, explain_pod_state
 lazy from rke2_acceptance.cluster.inventory.cluster import Cluster
-lazy from rke2_acceptance.drills.sandbox.sandbox import Sandbox
-
-_MAX_FAILED_ACTIONS: Final = 50
-_MAX_LINE_LENGTH: Final = 300
-
-_ANSI_ESCAPE = re.compile(r"\x1b(?:\[[0-?]*[ -/]*[@-~]|[@-_])")
-_NAMESPACE = r"\[(?P<space>[^\]\s]+)\] ?"
-_TEST_NUMBER = r"(?: \[(?P<number>\d{1,5})/(?P<of>\d{1,5})\])?"
-_TEST = re.compile(rf"\[=\] (?:{_NAMESPACE})?Test \[(?P<name>[^\]]+)\]{_TEST_NUMBER}")
-_SKIPPED = re.compile(
-    rf"\[=\] (?:{_NAMESPACE})?Skipping [Tt]est \[(?P<name>[^\]]+)\]{_TEST_NUMBER}(?: "
-    rf"\((?P<why>.*)\))?"
-)
-_SCENARIO = re.compile(r"\[-\] Scenario \[(?P<test>[^/\]]+)/(?P<scenario>[^\]]+)\]")
-_ACTION = re.compile(
-    r"\[\.\] Action \[(?P<test>[^/\]]+)/(?P<scenario>[^/:\]]+)[/:](?P<what>[^:\]]*)"
-    r"(?:: (?P<source>\S+) .*? -> (?P<destination>\S+) )?.*"
-)
-_RUNNING = re.compile(rf"🏃 ?(?:{_NAMESPACE})?Running (?P<count>\d{{1,6}}) tests.*")
-_COUNTS = (
-    r"(?:\d+ warnings?, )?(?P<skipped>\d{1,6}) tests skipped, (?P<less>\d{1,6}) scenarios? skipped"
-)
-_PASSED = re.compile(
-    rf"✅ (?:{_NAMESPACE})?All (?P<tests>\d{{1,6}}) tests \((?P<actions>\d{{1,6}}) actions\) "
-    rf"successful, {_COUNTS}\."
-)
-_FAILED = re.compile(
-    rf"❌ (?:{_NAMESPACE})?(?P<failed>\d{{1,6}})/(?P<tests>\d{{1,6}}) tests failed "
-    rf"\((?P<failed_actions>\d{{1,6}})/(?P<actions>\d{{1,6}}) actions\), {_COUNTS}:?"
-)
-# This matches a failure summary that another CLI version words differently.
-_UNRECOGNIZED_FAILURE = re.compile(rf"❌ ?(?:{_NAMESPACE})?\d+\S* tests? failed\b.*")
-_REPORT_HEADING = re.compile(r"📋 Test Report(?: \[(?P<space>[^\]]+)\])?")
-_SINGLE_NODE = re.compile(r"\u2139\ufe0f? +Single-node environment detected")
-_FAILED_TEST = re.compile(r"Test \[(?P<name>[^\]]+)\]:")
-_STEP_PREFIXES: Final = ("[=]", "[-]", "[.]")
-_FAILED_HOST_PROBE = re.compile(r"\.host\.(?:primary-address|secondary-addresses)")
-_FAILED_ACTION = re.compile(r"(?:❌|🟥) (?P<what>\S.*)")
+lazy from rke2_acceptance.cluster.queries.kube.pods import Pod
 
 TEST_COMMAND: Final = "cilium connectivity test"
 TEST_NAMESPACE_PREFIX: Final = CILIUM_TEST_NAMESPACE_PREFIX
@@ -120,165 +85,17 @@ _FILTER_CAUSE: Final = "something filters the connectivity tests"
 _NO_POLICIES_TEST: Final = "no-policies"
 """The test that runs without network policies. Others may expect a connection to fail."""
 
+_HEALTH_TEST: Final = "health"
 _OTHER_NODE_POD: Final = "/echo-other-node-"
 """Part of the name of the pod that the test schedules on another node than the clients."""
 
-_EARLIER_EVENTS: Final = {LOG_TEST: "restarts or log lines", DROP_TEST: "dropped packets"}
-"""The tests that also count what happened before they started, and what they count."""
+_FAILED_HOST_PROBE = re.compile(r"\.host\.(?:primary-address|secondary-addresses)")
+_PROBE_PATH = re.compile(r"path '([^']+)'")
+_AWAITED_WORKLOAD = re.compile(r"(?i:deployment|daemonset) (cilium-test-[a-z0-9-]+/[a-z0-9-]+)")
+_NUMBERED_NAMESPACE = re.compile(r"\bcilium-test-\d+\b")
 
 _MAX_LISTED_NAMES = 5
 _build_finding = partial(Finding, hint=Hint("the whole output is in the evidence"))
-
-
-@dataclass(frozen=True, slots=True)
-class Totals:
-    """The counts in the last line of the report for one namespace.
-
-    Attributes:
-        tests: The number of tests that ran, which excludes the skipped ones.
-        skipped_scenarios: The number of scenarios that were skipped.
-    """
-
-    tests: int
-    failed: int
-    actions: int
-    skipped: int
-    skipped_scenarios: int
-
-
-@dataclass(frozen=True, slots=True)
-class Action:
-    """One connection attempt, such as `pod-to-pod` in the test `no-policies`."""
-
-    test: str
-    scenario: str
-    source: str = ""
-    destination: str = ""
-
-
-@dataclass(slots=True)
-class ConnectivityReport:
-    """The parsed output and the exit status of a connectivity test."""
-
-    rc: int
-    totals: tuple[Totals, ...] = ()  # one for each namespace; empty without a report
-    tests: tuple[str, ...] = ()  # the tests that started, in order
-    skipped: dict[str, str] = field(default_factory=dict)  # the skip reason by test
-    failed: tuple[str, ...] = ()
-    failed_actions: tuple[str, ...] = ()
-    actions_by_failed_test: dict[str, list[str]] = field(default_factory=dict)  # not shortened
-    failed_action_count: int = 0  # according to the totals
-    scenarios: set[tuple[str, str]] = field(default_factory=set)  # test and scenario
-    actions: set[Action] = field(default_factory=set)
-    single_node: bool = False  # tests that need two nodes were skipped
-    warnings: dict[str, None] = field(default_factory=dict)  # used as an ordered set
-    last_line: str = ""
-    # The last warning of the step that ran last, and the number of that step's warnings.
-    last_warning: str = ""
-    warning_count: int = 0
-    unparsed_failures: int = 0  # failure reports whose counts could not be parsed
-    history_failures: list[ReportedFailure] = field(default_factory=list)
-    # The failed tests that were evaluated again for only the time of this run, and if they passed.
-    reevaluated: dict[str, bool] = field(default_factory=dict)
-    new_problems: Findings = ()  # the restarts, log lines and drops during this run
-    old_namespaces: tuple[str, ...] = ()  # those of an earlier test, which this run used again
-
-
-class ConnectivityParser:
-    """An incremental parser of the test's output. `progress` describes the current step."""
-
-    def __init__(self) -> None:
-        self.progress = "is being started"
-        self._report = ConnectivityReport(0)
-        self._in_report = False
-        self._heading_count = 0
-        self._unrecognized_failures = 0
-        self._current_test = ""
-
-    def feed_line(self, line: str) -> str:
-        """Parse one line and return the current progress text. Unknown lines are ignored."""
-        # Progress dots are printed without a newline, so they precede the next line.
-        if text := _ANSI_ESCAPE.sub("", line).lstrip(". \t").rstrip():
-            self._report.last_line = shorten(text, _MAX_LINE_LENGTH)
-            self._collect_history_failure(text)
-            if self._parse_report_line(text, self._report):
-                self._in_report = True
-            else:
-                self._parse_progress_line(text, self._report)
-        return self.progress
-
-    def build_report(self, rc: int) -> ConnectivityReport:
-        """Return the report of all lines so far, with the exit status `rc`."""
-        # Only a failure report has a heading, and a line of counts must follow it.
-        unparsed = self._heading_count - sum(1 for totals in self._report.totals if totals.failed)
-        return replace(
-            self._report, rc=rc, unparsed_failures=max(unparsed, self._unrecognized_failures)
-        )
-
-    def _collect_history_failure(self, text: str) -> None:
-        """Keep the whole failure messages of the tests that also count earlier events.
-
-        The final report is not enough, because it has only the last message of each action.
-        """
-        failures = self._report.history_failures
-        if match := _TEST.fullmatch(text) or _FAILED_TEST.fullmatch(text):
-            self._current_test = match["name"]
-        elif _REPORT_HEADING.fullmatch(text) or _FAILED.fullmatch(text):
-            self._current_test = ""
-        elif self._current_test not in _EARLIER_EVENTS:
-            return
-        elif match := _FAILED_ACTION.fullmatch(text):
-            failures.append(ReportedFailure(self._current_test, match["what"]))
-        elif failures and failures[-1].test == self._current_test:
-            failures[-1].lines.append(text)
-
-    def _parse_report_line(self, text: str, report: ConnectivityReport) -> bool:
-        """Add a line of the final report to `report`, and return whether it was such a line."""
-        if match := _PASSED.fullmatch(text) or _FAILED.fullmatch(text):
-            names = "tests", "failed", "actions", "skipped", "less"
-            report.totals += (Totals(*(int(match.groupdict().get(name, 0)) for name in names)),)
-            report.failed_action_count += int(match.groupdict().get("failed_actions", 0))
-        elif _REPORT_HEADING.fullmatch(text):
-            self._heading_count += 1
-        elif _UNRECOGNIZED_FAILURE.fullmatch(text):
-            self._unrecognized_failures += 1
-        elif self._in_report and (match := _FAILED_TEST.fullmatch(text)):
-            report.failed = tuple(dict.fromkeys([*report.failed, match["name"]]))
-        elif self._in_report and (match := _FAILED_ACTION.fullmatch(text)):
-            report.actions_by_failed_test.setdefault(self._current_test, []).append(match["what"])
-            if len(report.failed_actions) < _MAX_FAILED_ACTIONS:
-                report.failed_actions += (shorten(match["what"], _MAX_LINE_LENGTH),)
-        else:
-            return False
-        return True
-
-    def _parse_progress_line(self, text: str, report: ConnectivityReport) -> None:
-        """Update `report` and `progress` from a line that is printed while the tests run."""
-        if text.startswith(_STEP_PREFIXES):
-            report.warning_count = 0
-        if match := _TEST.fullmatch(text):
-            report.tests = tuple(dict.fromkeys([*report.tests, match["name"]]))
-            self._in_report = False
-            self.progress = (
-                f"test {match['number'] or '?'} of {match['of'] or '?'}: {match['name']}"
-            )
-        elif match := _SKIPPED.fullmatch(text):
-            report.skipped[match["name"]] = match["why"] or "no reason given"
-        elif match := _RUNNING.fullmatch(text):
-            self.progress = f"{match['count']} tests are starting"
-        elif match := _SCENARIO.fullmatch(text):
-            report.scenarios.add((match["test"], match["scenario"]))
-        elif match := _ACTION.fullmatch(text):
-            report.scenarios.add(scenario := (match["test"], match["scenario"]))
-            report.actions.add(Action(*scenario, match["source"] or "", match["destination"] or ""))
-        elif _SINGLE_NODE.match(text):
-            report.single_node = True
-        elif text.startswith("⚠"):
-            report.warnings[shorten(text, _MAX_LINE_LENGTH)] = None
-            report.last_warning = text[1:].lstrip("\ufe0f ")
-            report.warning_count += 1
-        elif not report.tests and text.startswith(("✨", "⌛", "🔭", "🔥")):
-            self.progress = shorten(text[1:].lstrip("\ufe0f "), _MAX_LINE_LENGTH)
 
 
 def build_connectivity_command(cluster: Cluster, arguments: str, within: float) -> HostCommand:
@@ -338,7 +155,19 @@ def run_connectivity_test(
     if isinstance(sandbox, DryRunSandbox):
         with sandbox.planner.only_if(f"{LOG_TEST} fails without quoting a log line"):
             history.read_logs_since(require_known(before))
+        with sandbox.planner.only_if("it ends before its first test"):
+            _list_test_pods(sandbox)
+    elif not report.tests and not report.totals:
+        report.pods = _list_test_pods(sandbox)
     return discount_earlier_events(report, before, after, history)
+
+
+def _list_test_pods(sandbox: Sandbox) -> tuple[Pod, ...]:
+    """Return the test's pods before the sandbox removes them, or none if they cannot be listed."""
+    listed = value_or_unknown(Pods(sandbox.cluster, sandbox.client).via_api.refresh)
+    if isinstance(listed, Unknown) or isinstance(sandbox, DryRunSandbox):
+        return ()
+    return tuple(pod for pod in listed.pods if pod.namespace.startswith(TEST_NAMESPACE_PREFIX))
 
 
 def discount_earlier_events(
@@ -376,7 +205,7 @@ def discount_earlier_events(
 def describe_earlier_events(report: ConnectivityReport) -> list[str]:
     """Return a remark for each test that failed only because of events before this run."""
     return [
-        f"{test} reported only {_EARLIER_EVENTS[test]} from before the test, which do not count"
+        f"{test} reported only {EARLIER_EVENTS[test]} from before the test, which do not count"
         for test, has_passed in report.reevaluated.items()
         if has_passed
     ]
@@ -386,8 +215,24 @@ def check_connectivity_passed(report: ConnectivityReport) -> Findings:
     """Return findings unless all tests passed, including the runbook's required scenarios."""
     if not report.totals:
         raise InconclusiveError(_describe_missing_report(report))
-    if findings := combine_findings(_check_test_results(report), ()):
-        return findings
+    findings = list(_check_test_results(report))
+    if len(report.totals) < len(report.announced) and not report.unparsed_failures:
+        # One round has ended, but the next has not.
+        return combine_findings(findings, [_describe_missing_report(report)])
+    has_run = _NO_POLICIES_TEST not in report.skipped and any(item.tests for item in report.totals)
+    if not has_run or any(finding.cause != _FILTER_CAUSE for finding in findings):
+        return combine_findings(findings, ())
+    # A filter can be accepted, so it must not hide what the remaining tests have left unproved.
+    try:
+        _require_credible_pass(report)
+        findings += map(_build_finding, _check_required_scenarios_ran(report))
+    except InconclusiveError as error:
+        return combine_findings(findings, [str(error)])
+    return combine_findings(findings, ())
+
+
+def _require_credible_pass(report: ConnectivityReport) -> None:
+    """Raise `InconclusiveError` if the rest of the output casts doubt on totals that all passed."""
     if report.unparsed_failures:
         reason = "also reports failures that cannot be parsed"
     elif report.rc != 0 and not (report.rc == 1 and report.reevaluated):
@@ -395,7 +240,7 @@ def check_connectivity_passed(report: ConnectivityReport) -> Findings:
     elif not report.scenarios:
         reason = "passed, but does not list the scenarios that it ran"
     else:
-        return tuple(map(_build_finding, _check_required_scenarios_ran(report)))
+        return
     raise InconclusiveError(
         _build_finding(f"`{TEST_COMMAND}` {reason}", details=[_describe_last_line(report)])
     )
@@ -405,9 +250,11 @@ def summarize_connectivity_test(report: ConnectivityReport) -> dict[str, Any]:
     """Return the totals and the result of each test, for the apply log."""
     reasons = report.skipped
     verdicts = {name: "passed" for name in report.tests if name not in reasons}
-    if not report.totals:
+    if not report.totals or len(report.totals) < len(report.announced):
         verdicts = dict.fromkeys(verdicts, "no report")
     verdicts |= dict.fromkeys(report.failed, "failed")
+    if report.health_error:
+        verdicts[_HEALTH_TEST] = "gave up"
     verdicts |= {
         name: "failed only for earlier events"
         for name, has_passed in report.reevaluated.items()
@@ -447,9 +294,20 @@ def _describe_missing_report(report: ConnectivityReport) -> Finding:
     elif report.rc == KILLED_STATUS:
         problem = "was killed, after a timeout or for lack of memory"
     else:
-        problem, hint = (
-            f"exited with status {report.rc} without a report",
-            Diagnose("kubectl get pods -A"),
+        problem = f"exited with status {report.rc} without a report"
+        hint = Hint("correct what its last line reports; the whole output is in the evidence")
+    subjects = []
+    if unready := next((pod for pod in report.pods if not pod.healthy), None):
+        subjects = [Subject(Kind.POD, str(unready), is_temporary=True)]
+        state = Finding(explain_pod_state(unready, ""))
+        hint = state.hint or Hint(f"pod {excerpt(str(unready))} was not Ready: {state.observed}")
+    elif not report.tests and (workload := _AWAITED_WORKLOAD.search(report.last_line)):
+        # An admission policy or a quota may have refused its pod.
+        subjects = [Subject(Kind.WORKLOAD, workload[1], is_temporary=True)]
+    elif report.pods and not is_stopped:
+        hint = Hint(
+            "its pods were Ready, so check what the quoted step needs, such as DNS or a program in "
+            "the test's images"
         )
     finding = Finding(
         f"`{TEST_COMMAND}` {problem}",
@@ -457,6 +315,7 @@ def _describe_missing_report(report: ConnectivityReport) -> Finding:
         hint=hint,
         symptom_of=[Cause.HUBBLE_RELAY] if not report.tests else [],
         may_be_effect=True,
+        subjects=subjects,
     )
     if report.tests or not report.old_namespaces:
         return finding
@@ -469,14 +328,19 @@ def _describe_missing_report(report: ConnectivityReport) -> Finding:
 def _check_test_results(report: ConnectivityReport) -> Iterator[Finding]:
     """Yield findings if tests failed, were filtered out, or ran on a single node only."""
     tests = sum(totals.tests for totals in report.totals)
-    yield from report.new_problems
     if failed := sum(totals.failed for totals in report.totals) - len(report.reevaluated):
         failed_tests = [name for name in report.failed if name not in report.reevaluated]
         names = format_first_names(map(excerpt, failed_tests), _MAX_LISTED_NAMES)
         details = [names or "the report does not name them"]
-        details += [f"first: {excerpt(action)}" for action in report.failed_actions[:1]]
-        if others := sum(map(len, report.actions_by_failed_test.values())) - len(details[1:]):
-            details[-1] += f", and {format_omitted(others)}"
+        # A test that fails outside an action has no line in the report.
+        actions = [
+            action
+            for name in failed_tests
+            for action in report.actions_by_failed_test.get(name, ())
+        ] or report.errors
+        details += [f"first: {excerpt(action)}" for action in actions[:1]]
+        if actions[1:]:
+            details[-1] += f", and {format_omitted(len(actions) - 1)}"
         hint = Hint("the whole output is in the evidence; for more: cilium sysdump")
         yield Finding(
             f"{failed} of {tests} connectivity tests failed",
@@ -485,13 +349,17 @@ def _check_test_results(report: ConnectivityReport) -> Iterator[Finding]:
             may_be_effect=True,
             identity=_identify_failures(report, failed_tests, failed),
         )
+    if report.health_error and _HEALTH_TEST not in report.failed:
+        yield _describe_health_failure(report.health_error)
+    yield from report.new_problems
     if not tests:
         message = "the connectivity test ran no test at all: something filters them"
         yield _build_finding(message, cause=_FILTER_CAUSE)
     if report.single_node:
         message = "the connectivity test sees a single node, and tests no traffic between nodes"
         yield Finding(message, hint=Diagnose("kubectl get nodes"))
-    if filtered := [name for name, reason in report.skipped.items() if "by user" in reason]:
+    filtered = [name for name, reason in report.skipped.items() if "by user" in reason]
+    if filtered := sorted([*filtered, *report.filtered_scenarios]):
         names = format_first_names(map(excerpt, filtered), _MAX_LISTED_NAMES)
         message = f"a filter left out tests: {names}"
         identity = [f"test {name} is filtered out" for name in filtered]
@@ -506,6 +374,22 @@ def _check_test_results(report: ConnectivityReport) -> Iterator[Finding]:
         )
 
 
+def _describe_health_failure(error: str) -> Finding:
+    """Return the finding for a test `health` that gave up, which the CLI counts as passed."""
+    hint: Hint = Diagnose(
+        "kubectl -n kube-system exec ds/cilium -c cilium-agent -- cilium-health status"
+    )
+    path = _PROBE_PATH.search(error)
+    return Finding(
+        f"the connectivity test `{_HEALTH_TEST}` gave up, because Cilium's probes keep failing",
+        details=[excerpt(error)],
+        hint=ALLOW_PROBES if _FAILED_HOST_PROBE.search(error) else hint,
+        may_be_effect=True,
+        # The CLI asks the agents in a random order, so the one that reports the path is left out.
+        identity=[f"test {_HEALTH_TEST} gave up: {path[1] if path else mask_counters(error)}"],
+    )
+
+
 def _identify_failures(report: ConnectivityReport, tests: list[str], count: int) -> Iterator[str]:
     """Yield the identity of each failed test and action, and count those that are not listed."""
     yield from (f"test {name} failed" for name in tests)
@@ -515,8 +399,11 @@ def _identify_failures(report: ConnectivityReport, tests: list[str], count: int)
     for test, actions in report.actions_by_failed_test.items():
         unlisted -= len(actions)
         if test not in report.reevaluated:
-            # The CLI numbers the actions in the random order in which it visits the pods.
-            yield from (mask_counters(re.sub(r"^(\S+)-\d+: ", r"\1: ", text)) for text in actions)
+            for action in actions:
+                # The CLI numbers the actions in the random order in which it visits the pods, and
+                # a test's namespace depends on the concurrency.
+                text = _NUMBERED_NAMESPACE.sub("cilium-test-1", action)
+                yield mask_counters(re.sub(r"^(\S+)-\d+: ", r"\1: ", text))
     if unlisted > 0:
         yield f"{unlisted} failed actions are not listed"
 

@@ -42,6 +42,8 @@ lazy from rke2_acceptance.cluster.queries.kube.pods import Pod
 
 LOG_TEST: Final = "check-log-errors"
 DROP_TEST: Final = "no-unexpected-packet-drops"
+EARLIER_EVENTS: Final = {LOG_TEST: "restarts or log lines", DROP_TEST: "dropped packets"}
+"""The tests that also count what happened before they started, and what they count."""
 
 _MAX_NAME_LENGTH: Final = 253
 _MAX_QUOTED_LINES: Final = 3
@@ -58,7 +60,25 @@ _CILIUM_LABELS: Final = frozenset(
 # The operator restarts whenever it loses its lease, which the CLI tolerates too.
 _OPERATOR_CONTAINER: Final = "cilium-operator"
 _DROP_METRIC: Final = "cilium_drop_count_total"
-_POLICY_DROP_PREFIX: Final = "Policy denied"
+_EXPECTED_DROP_REASONS: Final = frozenset(
+    {
+        "Forbidden ICMPv6 message",
+        "Host datapath not ready",
+        "Invalid source ip",
+        "No egress gateway found",
+        "Policy denied",
+        "Policy denied by denylist",
+        "Service backend not found",
+        "Stale or unroutable IP",
+        "Unknown ICMPv4 code",
+        "Unknown ICMPv6 code",
+        "Unknown L3 target address",
+        "Unsupported L2 protocol",
+        "Unsupported L3 protocol",
+        "Unsupported protocol for NAT masquerade",
+    }
+)
+"""The drops that cilium-cli v0.20 tolerates by default, because a sound cluster has them."""
 _POLICY_PATHS: Final = (
     "/apis/networking.k8s.io/v1/namespaces/{}/networkpolicies",
     "/apis/cilium.io/v2/namespaces/{}/ciliumnetworkpolicies",
@@ -239,17 +259,15 @@ def check_no_new_drops(
 ) -> Iterator[Finding]:
     """Yield a finding for each counter that the CLI objects to, and that grew during the test.
 
-    If the CLI names no reason, every counter counts except those of the test's own policies.
+    The CLI stops at the first agent whose counters it cannot read. Then every counter counts that
+    it would not have tolerated.
     """
-    text = "\n".join(line for failure in failures for line in (failure.message, *failure.lines))
-    reasons = set(_DROP_REASON.findall(text))
+    named = [_DROP_REASON.findall("\n".join([item.message, *item.lines])) for item in failures]
+    reasons = {reason for group in named for reason in group}
     for node, counts in after.drops.items():
         earlier_counts = require_known(before.drops.get(node, Counter()))
         for reason, count in (require_known(counts) - earlier_counts).items():
-            is_unexpected = (
-                reason in reasons if reasons else not reason.startswith(_POLICY_DROP_PREFIX)
-            )
-            if is_unexpected:
+            if reason in reasons or not (all(named) or reason in _EXPECTED_DROP_REASONS):
                 yield Finding(
                     f"Cilium dropped {format_count(count, 'packet')} during the connectivity test",
                     where=sanitize(node, _MAX_NAME_LENGTH),

@@ -19,6 +19,7 @@ from rke2_acceptance.cluster.queries.requests import (
     HttpResponse,
     KubeChange,
     KubeGet,
+    NoResponse,
     TcpConnected,
     TcpProbe,
     WithheldOutput,
@@ -117,6 +118,8 @@ class _EvidenceBuilder:
             reason = escape_invisible(self._redactor.redact_text(result.reason))
             entry["refused" if isinstance(result, ConnectionRejected) else "unanswered"] = reason
             entry |= _build_empty_result(request)
+            if isinstance(result, NoResponse) and result.stdout:
+                streams = {"stdout": result.stdout}
         truncations: list[dict[str, JSON]] = []
         entry |= {
             name: self._format_stream(name, raw, request, truncations)

@@ -8,6 +8,7 @@ from hypothesis import strategies as st
 
 from rke2_acceptance.cluster.queries.requests import CommandResult, HostCommand
 from rke2_acceptance.cluster.transport.streaming import LineSplitter
+from rke2_acceptance.records.applylog.evidence import build_evidence
 from selftests.cluster.transport.conftest import BASTION
 from selftests.cluster.transport.kube_api import assert_no_response
 from selftests.cluster.transport.shells import ShellHost
@@ -84,6 +85,20 @@ def test_an_interruption_ends_the_command(site, error):
         time.sleep(0.02)
     assert list(site.bastion.signals) == ["TERM"]
     assert client.bastion.connections == 1
+
+
+def test_the_output_before_an_interruption_is_evidence(site, tmp_path):
+    def interrupted(line):
+        if line == "2":
+            raise KeyboardInterrupt
+
+    use_shell_bastion(site, tmp_path)
+    client = site.client()
+    with pytest.raises(KeyboardInterrupt):
+        client.stream(command("seq 1 2"), interrupted)
+    (entry,) = build_evidence(client.pop_evidence(), 1000)
+    assert (entry["rc"], entry["stdout"]) == (None, "1\n2\n")
+    assert entry["unanswered"] == "it was interrupted"
 
 
 @pytest.mark.thorough

@@ -4,7 +4,11 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from rke2_acceptance.components.cilium.connectivity import Action, ConnectivityParser, Totals
+from rke2_acceptance.components.cilium.connectivity_report import (
+    Action,
+    ConnectivityParser,
+    Totals,
+)
 from selftests.components.cilium.connectivities import (
     FAILED,
     OLD_FAILED,
@@ -69,9 +73,15 @@ def test_a_single_node():
 @pytest.mark.parametrize("text", [PASSED, FAILED, OLD_PASSED, OLD_FAILED])
 @pytest.mark.parametrize(
     ("before", "after"),
-    [("", "\r"), ("\x1b[32m", "\x1b[0m"), ("....", ""), ("\x1b[1;31m.\x1b[K", "\r\r")],
+    [
+        ("", "\r"),
+        ("\x1b[32m", "\x1b[0m"),
+        ("....", ""),
+        ("\x1b[1;31m.\x1b[K", "\r\r"),
+        ("[2027-01-10T08:00:00+01:00] .[2027-01-10T07:00:01Z] ", ""),
+    ],
 )
-def test_colours_dots_and_carriage_returns_change_nothing(text, before, after):
+def test_colours_dots_times_and_carriage_returns_change_nothing(text, before, after):
     decorated = "\n".join(f"{before}{line}{after}" for line in text.split("\n"))
     assert parse_output(decorated) == parse_output(text)
 

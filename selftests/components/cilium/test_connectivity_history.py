@@ -129,6 +129,21 @@ def test_a_failure_that_cannot_be_dated_is_inconclusive(report):
         check_connectivity_passed(report)
 
 
+@pytest.mark.parametrize(
+    ("messages", "reason", "fails"),
+    [
+        (["Error fetching"], "Unsupported L3 protocol", False),
+        ([DROPPED], "Invalid packet", False),
+        ([DROPPED, "Error fetching"], "Invalid packet", True),
+    ],
+)
+def test_counters_that_the_cli_could_not_read_are_judged_by_its_defaults(messages, reason, fails):
+    after = make_state()
+    after.drops["node"][reason] = 71
+
+    assert bool(check_connectivity_passed(evaluate(DROP_TEST, *messages, after=after))) is fails
+
+
 def test_a_passed_test_needs_no_comparison():
     unknown = Unknown("forbidden")
 

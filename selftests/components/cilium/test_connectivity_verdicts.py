@@ -6,11 +6,13 @@ import pytest
 
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.components.cilium.connectivity import (
+    check_connectivity_passed,
+    summarize_connectivity_test,
+)
+from rke2_acceptance.components.cilium.connectivity_report import (
     Action,
     ConnectivityReport,
     Totals,
-    check_connectivity_passed,
-    summarize_connectivity_test,
 )
 from selftests.components.cilium.connectivities import FAILED, OLD_FAILED, OLD_PASSED, PASSED
 from selftests.components.cilium.test_connectivity import parse_output

@@ -1,6 +1,6 @@
 """The state of pod traffic: observed flows, hubble-relay, and the connectivity test's cases.
 
-The names of tests and scenarios come from cilium-cli v0.19 (cilium/cilium,
+The names of tests and scenarios come from cilium-cli v0.20 (cilium/cilium,
 cilium-cli/connectivity).
 """
 
@@ -50,6 +50,8 @@ CONNECTIVITY_TESTS: dict[str, tuple[str, ...]] = {
     "no-unexpected-packet-drops": ("no-unexpected-packet-drops",),
     "check-log-errors": ("no-errors-in-logs",),
 }
+# With `--test-concurrency`, these run in the first namespace after all other tests have ended.
+SEQUENTIAL_TESTS = ("host-firewall-ingress", "no-unexpected-packet-drops", "check-log-errors")
 
 
 @dataclass(frozen=True, slots=True)

@@ -106,6 +106,29 @@ def test_a_closed_pooled_connection_is_not_used(kube):
     assert api.accepted == 3
 
 
+@pytest.mark.parametrize("failures", [1, 2])
+def test_a_read_whose_connection_closes_is_repeated_once(kube, failures):
+    async def close_at_first(received):
+        if len(api.requests) <= failures:
+            received.writer.close()
+        else:
+            await received.respond(b"{}")
+
+    api = kube.serve(close_at_first)
+    result = kube.get("/api/v1/nodes/a")
+    assert (len(api.requests), api.accepted) == (2, 2)
+    assert isinstance(result, HttpResponse) is (failures == 1)
+
+
+def test_a_read_that_the_run_has_aborted_is_not_repeated(kube):
+    async def abort(_received):
+        await asyncio.to_thread(client._kube.interrupt)
+
+    api, client = kube.serve(abort), kube.client()
+    assert not isinstance(kube.get("/api/v1/nodes/a", client=client), HttpResponse)
+    assert len(api.requests) == 1
+
+
 @pytest.mark.thorough
 def test_a_write_without_a_response_may_have_been_applied(kube):
     for handler in (saying(b"HTTP/1.1 201 Created\r\nContent-Length: 9\r\n\r\n{"), silent):

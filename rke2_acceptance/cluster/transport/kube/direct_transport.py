@@ -7,7 +7,6 @@ from rke2_acceptance.cluster.queries.findings import Finding
 from rke2_acceptance.cluster.queries.requests import NoResponse
 from rke2_acceptance.cluster.transport.errors import (
     EndpointError,
-    IncompleteResponseError,
     TransportError,
     build_error_finding,
     do_nothing,
@@ -66,7 +65,7 @@ class DirectKubeTransport(KubeTransport):
     def _send_attempt(
         self, request: KubeRequest, interruptions: int
     ) -> tuple[Result, float | None]:
-        """Send the request, and once more if a new credential or connection may succeed."""
+        """Send the request, and once more if a new credential may succeed."""
         credentials = self._user_kubeconfig.credentials
         is_first_try = True
         while True:
@@ -79,7 +78,8 @@ class DirectKubeTransport(KubeTransport):
                 except (EndpointError, TransportError) as error:
                     if not isinstance(error, UnusableReplyError):
                         client.close_idle_connections()
-                    if is_first_try and self._is_worth_retrying(error, credential):
+                    is_rejected = isinstance(error, LoginRejectedError)
+                    if is_first_try and is_rejected and credentials.report_rejected(credential):
                         is_first_try = False
                         continue
                     finding = self._describe(request, credential, error)
@@ -87,13 +87,6 @@ class DirectKubeTransport(KubeTransport):
                     if isinstance(error, UnusableReplyError):
                         return result, get_retry_delay(request, error.reply)
                 return result, self._get_retry_delay(request, result)
-
-    def _is_worth_retrying(self, error: Exception, credential: Credential) -> bool:
-        """Return whether to send a failed read again at once."""
-        if isinstance(error, LoginRejectedError):
-            return self._user_kubeconfig.credentials.report_rejected(credential)
-        # A load balancer may close an idle connection just as it is used again.
-        return isinstance(error, IncompleteResponseError)
 
     def _get_direct_client(self, credential: Credential) -> DirectHttpClient:
         """Return the client for the credential, and close the idle connections of earlier ones."""

@@ -1,7 +1,7 @@
 """An HTTP client for the API at one address, used by gates, tests and the sampler.
 
-Each request is sent exactly once, over a stream that the caller's forwarder opens. There are no
-retries or redirects.
+Requests go over a stream that the caller's forwarder opens. There are no redirects. Only the read
+of a document is ever repeated: a write may have been applied, and a health check is a measurement.
 """
 
 import gzip
@@ -98,6 +98,7 @@ class KubeHttpClient:
         self._lock = threading.Lock()
         self._idle: list[TlsConnection] = []
         self._busy: set[TlsConnection] = set()
+        self._close_count = 0
 
     def get_health(self, path: str, deadline: Deadline) -> HttpReply:
         """Request a health endpoint, such as `/readyz`, and return the response."""
@@ -121,17 +122,30 @@ class KubeHttpClient:
         headers: Headers = (),
         metrics: tuple[str, ...] = (),
     ) -> HttpReply:
-        """Read a document of at most `max_bytes` bytes, or only the lines of these metrics."""
+        """Read a document of at most `max_bytes` bytes, or only the lines of these metrics.
+
+        If the peer closes the connection, the read is repeated once on a new one, because a server
+        or a load balancer may close an idle connection just as it is used again.
+        """
         head = self._build_request_head("GET", path, _JSON_HEADERS, headers)
         accepts_gzip = ("Accept-Encoding", "gzip") in headers
-        with self.acquire_connection(deadline, max_bytes + _MAX_HEADER_BYTES) as connection:
-            return _send_and_receive(
-                connection,
-                head,
-                max_bytes + _MAX_HEADER_BYTES,
-                accepts_gzip=accepts_gzip,
-                metrics=metrics,
-            )
+        limit, close_count = max_bytes + _MAX_HEADER_BYTES, self._close_count
+
+        def read() -> HttpReply:
+            with self.acquire_connection(deadline, limit) as connection:
+                return _send_and_receive(
+                    connection, head, limit, accepts_gzip=accepts_gzip, metrics=metrics
+                )
+
+        try:
+            return read()
+        except IncompleteResponseError:
+            if self._close_count != close_count:
+                raise TransportError("its retry was not sent: the run was interrupted") from None
+            if deadline.expired:
+                raise
+        self.close_idle_connections()
+        return read()
 
     def send_change(self, request: KubeChange, deadline: Deadline, max_bytes: int) -> HttpReply:
         """Send a write request and return the response.
@@ -194,6 +208,7 @@ class KubeHttpClient:
 
     def close(self) -> None:
         """Close every connection, which makes the requests in progress fail."""
+        self._close_count += 1
         self.close_idle_connections()
         with self._lock:
             busy = list(self._busy)

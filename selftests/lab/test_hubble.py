@@ -1,6 +1,7 @@
 """Tests of the lab's Hubble with the suite's own commands, each with its own port forward."""
 
 import json
+from datetime import UTC, datetime, timedelta
 
 import pytest
 
@@ -32,6 +33,7 @@ def test_the_relay_is_connected_to_every_node_and_its_flow_count_grows():
     world = world_at("d2")
     first, second = (parse_hubble_status(run_hubble(world, "status -o json").out) for _ in range(2))
     assert (first.healthy, first.connected, first.unavailable) == (True, 6, 0)
+    assert first.max_flows == 24570
     assert second.seen_flows > first.seen_flows
 
 
@@ -41,7 +43,18 @@ def test_flows_have_identities_and_verdicts():
     )
     assert len(observed.flows) == 6 * 20
     assert all(flow.has_identities and flow.verdict == "FORWARDED" for flow in observed.flows)
-    assert {flow.node for flow in observed.flows} == {f"default/{name}" for name in NODES}
+    assert {flow.node for flow in observed.flows} == set(NODES)
+
+
+def test_last_selects_the_oldest_flows_if_since_is_given():
+    world = world_at("d2")
+    oldest, newest = (
+        parse_flows(run_hubble(world, f"observe {since} --last 2 -o jsonpb").out).flows
+        for since in ("--since 30s", "")
+    )
+    start = datetime.now(UTC) - timedelta(seconds=20)
+    assert all(flow.is_before(start) for flow in oldest)
+    assert max(flow.time for flow in oldest) < min(flow.time for flow in newest)
 
 
 def test_a_recorded_drop_is_seen_by_the_agent_of_the_destination():
@@ -56,7 +69,7 @@ def test_a_recorded_drop_is_seen_by_the_agent_of_the_destination():
     assert flow.is_dropped
     assert flow.drop_reason == "POLICY_DENIED"
     assert flow.destination.pod == relay["metadata"]["name"]
-    assert flow.node == f"default/{relay['spec']['nodeName']}"
+    assert flow.node == relay["spec"]["nodeName"]
 
 
 @pytest.mark.thorough
@@ -64,17 +77,17 @@ def test_nodes_that_are_missing_are_named_and_have_no_flows():
     world = world_at("d2", ("hubble-unavailable-node", {"nodes": ["rke-platform02"]}))
     status = parse_hubble_status(run_hubble(world, "status -o json").out)
     assert (status.connected, status.unavailable) == (5, 1)
-    assert status.unavailable_names == ("default/rke-platform02",)
+    assert status.unavailable_names == ("rke-platform02",)
     result = run_hubble(world, "observe --since 300s --last 20 -o jsonpb")
     observed = parse_flows(result.out, result.err)
-    assert observed.missing_nodes == ("default/rke-platform02",)
-    assert "default/rke-platform02" not in {flow.node for flow in observed.flows}
+    assert observed.missing_nodes == ("rke-platform02",)
+    assert "rke-platform02" not in {flow.node for flow in observed.flows}
     text_lines = run_hubble(world, "status").out.splitlines()
     assert text_lines[0].startswith("Healthcheck (via 127.0.0.1:")
     assert text_lines[3:] == [
         "Connected Nodes: 5/6",
         "Unavailable Nodes: 1",
-        "  - default/rke-platform02",
+        "  - rke-platform02",
     ]
     world.flows.unavailable_nodes.update(NODES)
     assert "Connected Nodes: 0/6" in run_hubble(world, "status").out

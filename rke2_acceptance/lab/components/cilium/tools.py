@@ -82,14 +82,17 @@ def _find_nodes_with_ready_pod(world: World, component: str) -> set[str]:
 
 
 def _split_peers_by_availability(world: World) -> tuple[list[str], list[str]]:
-    """Return the nodes whose agent the relay can query, and the others' full names."""
+    """Return the nodes whose agent the relay can query, and the others.
+
+    The name of a node has its cluster's name before it, unless that is `default` as it is here.
+    """
     node_names = [item["metadata"]["name"] for item in world.objects.iterate("CiliumNode")]
     up = {name for name, host in world.hosts.items() if host.link is LinkState.UP}
     dropped = {name for name, port in world.cilium.dropped_ports if port == HUBBLE_PORT}
     connected = (
         (up & _find_nodes_with_ready_pod(world, "cilium")) - world.flows.unavailable_nodes - dropped
     )
-    missing = [f"default/{name}" for name in node_names if name not in connected]
+    missing = [name for name in node_names if name not in connected]
     return [name for name in node_names if name in connected], missing
 
 
@@ -101,7 +104,7 @@ def _print_status(call: Invocation, server: str, *, as_json: bool) -> None:
     ).total_seconds()
     seen_flows = int(uptime * _FLOWS_PER_SECOND * len(connected + missing)) + len(flows.events)
     max_flows, rate = (
-        (FLOW_BUFFER_CAPACITY + 1) * len(connected),
+        FLOW_BUFFER_CAPACITY * len(connected),
         float(_FLOWS_PER_SECOND * len(connected)),
     )
     buffered_flows = min(seen_flows, max_flows)
@@ -148,7 +151,8 @@ def _print_flows(call: Invocation, options: ParsedOptions) -> None:
         or FLOW_BUFFER_CAPACITY
     )
     end, matching = world.flows.frozen_since or now, []
-    ticks = min(int((end - begin).total_seconds() * _FLOWS_PER_SECOND), last)
+    ticks = min(int((end - begin).total_seconds() * _FLOWS_PER_SECOND), FLOW_BUFFER_CAPACITY)
+    ticks = ticks if since else min(ticks, last)
     for node in () if world.flows.empty else connected:
         # Ingress policy is enforced where the destination is.
         recorded = [
@@ -161,9 +165,11 @@ def _print_flows(call: Invocation, options: ParsedOptions) -> None:
             key=lambda event: event.timestamp,
         )
         events = [event for event in events if options.get("--verdict") in (None, event.verdict)]
-        matching += [
+        events = [
             event for event in events if namespace is None or _involves_namespace(event, namespace)
-        ][-last:]
+        ]
+        # With `--since`, an agent reads forwards from that time until it has enough flows.
+        matching += events[:last] if since else events[-last:]
     for event in sorted(matching, key=lambda event: event.timestamp):
         flow = _build_flow(world, event)
         call.print_lines(
@@ -239,7 +245,7 @@ def _build_flow(world: World, event: FlowEvent) -> KubeObject:
         "source": _build_flow_endpoint(world, event.source),
         "destination": _build_flow_endpoint(world, event.destination),
         "Type": "L3_L4",
-        "node_name": f"default/{node}",
+        "node_name": node,
         "event_type": dropped if reason else {"type": _TRACE_EVENT},
         "traffic_direction": "INGRESS",
         **({"drop_reason_desc": reason} if reason else {"trace_observation_point": "TO_ENDPOINT"}),

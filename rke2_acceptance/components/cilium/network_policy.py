@@ -13,13 +13,14 @@ from typing import Any, Final
 
 from rke2_acceptance.cluster.inventory.parts import Cni
 from rke2_acceptance.cluster.queries.finding_catalog import get_repair
-from rke2_acceptance.cluster.queries.findings import Diagnose, Finding, Findings, Hint, reword
+from rke2_acceptance.cluster.queries.findings import Diagnose, Finding, Findings, Fix, Hint, reword
 from rke2_acceptance.cluster.queries.identities import identify
 from rke2_acceptance.cluster.queries.kube.pod_exec import ExecOutput, ExecTarget, read_exec_output
 from rke2_acceptance.cluster.queries.polling import remember_last_poll
 from rke2_acceptance.cluster.queries.query import Observer, Query, query
 from rke2_acceptance.cluster.queries.results import excerpt
 from rke2_acceptance.common.findings.causes import Cause
+from rke2_acceptance.common.findings.repairs import Effect
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.components.cilium.agents import SHOW_CILIUM_CONFIG
 from rke2_acceptance.components.cilium.hubble import Hubble
@@ -70,6 +71,7 @@ class WgetAttempt:
     reachability: Reachability
     rc: int
     message: str
+    usage_error: str = ""  # why wget has rejected its options, if it has
 
 
 def parse_wget_attempt(output: ExecOutput) -> WgetAttempt:
@@ -77,8 +79,13 @@ def parse_wget_attempt(output: ExecOutput) -> WgetAttempt:
     lines = (output.stderr or output.stdout).splitlines()
     wget_lines = [line for line in lines if line.strip() and not _EXIT_CODE_LINE.fullmatch(line)]
     last_line = wget_lines[-1] if wget_lines else ""
+    # A wget that rejects an option says so first, and then prints its usage.
+    has_usage = any(line.startswith("Usage: ") for line in wget_lines)
     return WgetAttempt(
-        _classify_attempt(output.rc, last_line), output.rc, f"rc {output.rc}, {excerpt(last_line)}"
+        _classify_attempt(output.rc, last_line),
+        output.rc,
+        f"rc {output.rc}, {excerpt(last_line)}",
+        excerpt(wget_lines[0]) if has_usage else "",
     )
 
 
@@ -164,14 +171,19 @@ def require_reachable_without_policy(attempt: WgetAttempt, server: str) -> None:
         message = "the baseline failed: the probe cannot reach the server even without a policy"
         hint = Hint("check DNS (D2.dns), the service's endpoints, and the pods of the CNI")
         causes = [Cause.COREDNS, "D2.dns"] if attempt.reachability is Reachability.OTHER else []
+        if attempt.usage_error:
+            hint = Fix(
+                "set the inventory's image `netpol_probe` to one whose wget has `--timeout`",
+                Effect.HARMLESS,
+            )
         raise InconclusiveError(
             Finding(
                 message,
-                details=[f"http://{server}: {attempt.message}"],
+                details=[f"http://{server}: {attempt.usage_error or attempt.message}"],
                 hint=hint,
                 symptom_of=[*causes, Cause.CILIUM_AGENT, Cause.TUNNEL_BLOCKED],
                 identity=[f"{message}: {attempt.message}"],
-                may_be_effect=True,
+                may_be_effect=not attempt.usage_error,
             )
         )
 

@@ -5,7 +5,12 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from rke2_acceptance.cluster.queries.kube.pod_exec import ExecOutput
-from rke2_acceptance.components.cilium.network_policy import Reachability, parse_wget_attempt
+from rke2_acceptance.common.findings.verdicts import InconclusiveError
+from rke2_acceptance.components.cilium.network_policy import (
+    Reachability,
+    parse_wget_attempt,
+    require_reachable_without_policy,
+)
 
 TIMED_OUT = "wget: download timed out\n"
 
@@ -54,3 +59,13 @@ def test_no_other_failure_counts_as_a_timeout(rc, stdout, stderr):
     attempt = parse_wget_attempt(ExecOutput(rc, stdout, stderr))
     assert attempt.reachability is Reachability.OTHER or "wget: " in (stderr or stdout)
     assert all(char.isprintable() for char in attempt.message)
+
+
+def test_a_rejected_option_is_quoted_instead_of_the_usage():
+    stderr = (
+        "wget: unrecognized option '--timeout=5'\nBusyBox v1.35.0 multi-call binary.\n\n"
+        "Usage: wget [-cqS] URL...\n\n\t-Y on/off\tUse proxy\n"
+    )
+    attempt = parse_wget_attempt(ExecOutput(1, "", stderr))
+    with pytest.raises(InconclusiveError, match=r"unrecognized option.*image `netpol_probe`"):
+        require_reachable_without_policy(attempt, "web")

@@ -11,6 +11,7 @@ from datetime import UTC, datetime
 from typing import Any
 
 from rke2_acceptance.common.messages.exhaustion import LostOutput
+from rke2_acceptance.common.messages.text import drop_cut_words, shorten
 from rke2_acceptance.drills.recovery import RECOVERY_LABELS
 from rke2_acceptance.records.applylog.describe import format_api_label
 from rke2_acceptance.records.applylog.escaping import escape_invisible_and_newlines, to_single_line
@@ -20,6 +21,7 @@ from rke2_acceptance.session.arguments.options import Terminal
 
 _MIN_PROGRESS_INTERVAL_SECONDS, _MAX_PROGRESS_INTERVAL_SECONDS = 30.0, 240.0
 _SHARE_INTERVAL_SECONDS = 0.1
+_MAX_PIPED_LINE_LENGTH = 240
 _VERDICT_COLORS = {
     "PASS|GREEN|UNDONE|RECOVERED|ADOPTED:|HEALTH:|CUSTOM CHECKS:|PHASES? [^:]+:": "32",
     "ATTESTED|DEFERRED": "36",
@@ -90,7 +92,9 @@ class LiveLine:
                 time.monotonic(),
                 min(_MAX_PROGRESS_INTERVAL_SECONDS, 2 * self._progress_interval),
             )
-            self.print_notice(_make_printable(lines[0])[:width])
+            # Nothing has to erase this line, so it may wrap.
+            line = shorten(_make_printable(lines[0]), _MAX_PIPED_LINE_LENGTH)
+            self.print_notice(drop_cut_words(line) if line.endswith("…") else line)
 
     def print_notice(self, text: str) -> None:
         """Print a permanent line on stderr, so that it is seen even if stdout is redirected."""
@@ -136,7 +140,7 @@ class LiveLine:
             if new_status != status:
                 status = new_status or status
                 elapsed = time.monotonic() - started
-                self.show_progress(f"{description}: {status} ({elapsed:.0f} s of {timeout:.0f} s)")
+                self.show_progress(f"{description} ({elapsed:.0f} s of {timeout:.0f} s): {status}")
 
         return show
 

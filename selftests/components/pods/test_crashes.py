@@ -12,6 +12,7 @@ from rke2_acceptance.records.applylog.canonical_json import format_timestamp
 from rke2_acceptance.records.applylog.record import LineKind, LogLine
 from selftests.components.argocd import test_argocd
 from selftests.components.gate_runner import run_gate
+from selftests.components.installed import build_cilium_world
 from selftests.components.joined import CLOCK, at, build_joined_world, build_pod_list
 from selftests.components.world import AT, Reply
 
@@ -221,3 +222,16 @@ def test_only_an_exit_that_a_drill_can_have_caused_is_exempt(world, ahead, drill
     restart(world)
     outcome = run_gate(world, "D2.operator", log_lines=build_drill_lines(*drill))
     outcome.expect("PASS", waited=waited)
+
+
+@pytest.mark.parametrize(("pause", "waited"), [("1m20s", 0.0), ("5m0s", 0.0), ("40s", 300.0)])
+@pytest.mark.parametrize(
+    ("gate", "prefix"), [("E.2", "relay-"), ("E.2", "cilium-"), ("E.4", "operator-")]
+)
+def test_phase_e_does_not_wait_beside_a_crash_loop(gate, prefix, pause, waited):
+    world = build_cilium_world()
+    world.status(errors={"hubble-relay": {"hubble-relay": {"Errors": ["1 pods are not ready"]}}})
+    status = restart(world, prefix)["status"]["containerStatuses"][0]
+    waiting = {"reason": "CrashLoopBackOff", "message": f"back-off {pause} restarting failed"}
+    status |= {"ready": False, "state": {"waiting": waiting}}
+    run_gate(world, gate).expect("FAIL", waited=waited)

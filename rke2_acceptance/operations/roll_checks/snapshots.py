@@ -459,8 +459,13 @@ def _list_retention_prefixes(roll: RollContext, node: Node) -> Query[list[str]]:
     )
     registered = None if isinstance(nodes, Unknown) else nodes.find_node(node.name)
     running = reduce_settings(registered.read_settings()) if registered else {}
-    configured = (get_value(values, _RETENTION_KEY) for values in (startup.values, running))
-    return [_DEFAULT_RETENTION_PREFIX, *filter(None, configured)]
+    configured = [
+        get_value(values, _RETENTION_KEY)
+        for values in (startup.values, running)
+        # With a retention of 0, RKE2 deletes nothing.
+        if not value_satisfies(get_value(values, "etcd-snapshot-retention"), "0".__eq__)
+    ]
+    return [_DEFAULT_RETENTION_PREFIX, *filter(None, configured)] if configured else []
 
 
 def _has_prefix(name: str, prefixes: Sequence[str]) -> bool:

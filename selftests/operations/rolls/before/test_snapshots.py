@@ -79,6 +79,16 @@ def test_the_advice_avoids_the_prefix_that_retention_deletes(lab, state):
     assert check(lab).verdicts[GATES[0]] == "PASS"
 
 
+@pytest.mark.parametrize(("pending", "verdict"), [(0, "PASS"), (5, "FAIL")])
+def test_any_name_counts_while_retention_is_off_and_stays_off(lab, pending, verdict):
+    setting = "etcd-snapshot-name: pre\netcd-snapshot-retention: {}\n"
+    lab.apply(fault("config-on-servers", text=setting.format(0)))
+    drop_in = "/etc/rancher/rke2/config.yaml.d/20-site.yaml"
+    lab.lab.world.hosts["rke-cp01"].files.add_file(drop_in, setting.format(pending).encode(), 0o600)
+    save(lab, "rke-cp01")
+    assert check(lab).verdicts[GATES[0]] == verdict
+
+
 def test_with_a_token_the_snapshot_is_verified_in_full(lab, tmp_path):
     world = lab.lab.world
     content = build_snapshot(world, world.etcd[0])

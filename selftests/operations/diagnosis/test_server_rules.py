@@ -13,6 +13,8 @@ from rke2_acceptance.components.etcd.clusters import MAY_DROP_MEMBER
 from rke2_acceptance.components.nodes.path_lookup import PathLookupClient
 from rke2_acceptance.components.nodes.role_steps import APPLY_THE_ROLE
 from rke2_acceptance.lab.components.rolls.installer import install_rke2
+from rke2_acceptance.lab.model.actions import stop_unit
+from rke2_acceptance.operations.diagnosis.examination.examine import examine_nodes
 from rke2_acceptance.operations.diagnosis.occasion import ROUTINE, Occasion
 from rke2_acceptance.operations.diagnosis.repair_filter import (
     Examined,
@@ -284,6 +286,18 @@ def test_a_server_without_a_database_may_start_if_it_has_a_cluster_to_join(lab):
     caution, start = advise(lab, [START], SECOND)
     assert caution.startswith(f"Take care on {SECOND}: it has no etcd database")
     assert start == START
+
+
+@pytest.mark.parametrize("has_run", [True, False])
+def test_only_an_agent_that_has_run_may_have_lost_its_settings(lab, has_run):
+    paths = ["/etc/rancher/rke2", *([] if has_run else ["/var/lib/rancher/rke2/agent"])]
+    lab.apply(*(fault("path-removed", host=AGENT, path=path) for path in paths))
+    lab.apply(lambda world: stop_unit(world, world.hosts[AGENT], "rke2-agent.service"))
+    (explanation,) = examine_nodes(lab.cluster, lab.client, [lab.cluster.node(AGENT)])
+    advice = " ".join(advise(lab, [*explanation.fix, START], AGENT))
+    for text in ("put all of it back", "set `server`", "set `token`"):
+        assert (text in advice) is has_run
+    assert ("Phase D sets it up" in advice) is not has_run
 
 
 def test_a_database_that_cannot_be_read_is_not_missing(lab):

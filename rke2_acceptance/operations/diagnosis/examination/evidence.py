@@ -8,6 +8,7 @@ from ipaddress import ip_address
 from typing import Any, Final, cast
 
 from rke2_acceptance.cluster.inventory.cluster import Role
+from rke2_acceptance.cluster.inventory.parts import Part
 from rke2_acceptance.cluster.queries.context import collect_findings
 from rke2_acceptance.cluster.queries.findings import Finding, Fix, Level, split_into_findings
 from rke2_acceptance.cluster.queries.host.tcp import Ports, TcpResult
@@ -39,6 +40,7 @@ from rke2_acceptance.components.etcd.spare_quorum import (
     query_etcd_state,
     query_peers_member_list,
 )
+from rke2_acceptance.components.etcd.start_hazards import ServerStarts
 from rke2_acceptance.components.nodes.api import Api
 from rke2_acceptance.components.nodes.journal import build_timestamp_command, parse_epoch_timestamp
 from rke2_acceptance.components.nodes.killall import Killall
@@ -396,6 +398,10 @@ def _check_settings(ctx: Context, node: Node, state: NodeState) -> Generator[Any
     except InvalidFileError as error:
         yield from split_into_findings(error)
         return
+    if (yield from _awaits_phase_d(ctx, node)):
+        advice = "Phase D sets it up. `rke2-acceptance status` shows which phase is next."
+        yield Finding("RKE2 has not been set up on it yet", hint=Fix(advice, Effect.HARMLESS))
+        return
     proven = _get_last_settings(state.registered) or {}
     yield from check_values(startup, proven)
     yield from server_url.check_server_url(ctx.cluster, node, startup, proven)
@@ -418,8 +424,16 @@ def _check_settings(ctx: Context, node: Node, state: NodeState) -> Generator[Any
 
 def _check_token(ctx: Context, node: Node) -> Generator[Any, Any]:
     """Yield a finding if the node's token is not the cluster's."""
-    cluster_tokens = yield tokens.read_cluster_tokens(ctx, [node])
-    yield from tokens.check_node_token(ctx, cluster_tokens, node)
+    if not (yield from _awaits_phase_d(ctx, node)):
+        cluster_tokens = yield tokens.read_cluster_tokens(ctx, [node])
+        yield from tokens.check_node_token(ctx, cluster_tokens, node)
+
+
+def _awaits_phase_d(ctx: Context, node: Node) -> Query[bool]:
+    """Return whether the node is an agent whose settings the runbook's role has yet to write."""
+    if node.role is Role.CONTROL_PLANE or not ctx.cluster.has(Part.RUNBOOK_SITE):
+        return False
+    return bool((yield ctx.query(ServerStarts).is_new_agent.subquery(node)))
 
 
 def _probe_ports(ctx: Context, node: Node) -> Query[dict[str, TcpResult]]:

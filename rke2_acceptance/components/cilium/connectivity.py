@@ -282,7 +282,7 @@ def _describe_missing_report(report: ConnectivityReport) -> Finding:
     hint = Hint("find out what hangs, or raise the limit `connectivity_test`")
     is_stopped = report.rc in {TIMEOUT_STATUS, KILLED_STATUS}
     if is_stopped and report.tests and report.warning_count > 1:
-        # The CLI retries some steps without a limit, and its last lines are only about its end.
+        # Older CLIs retry some steps without a limit, and the last lines are only about the end.
         details[-1] = (
             f"its last step warned {report.warning_count} times: {excerpt(report.last_warning)}"
         )

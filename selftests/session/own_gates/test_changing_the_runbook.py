@@ -64,3 +64,15 @@ def test_health_runs_although_a_phase_has_a_syntax_error(checkout):
     checkout.edit("tests/phase_c/test_gates.py", "limits.vip_failover,", "(")
     checkout.run("-m", "health")
     assert "the file has a syntax error" in checkout.run("-m", "gate_c", status=4)
+
+
+@pytest.mark.extended
+def test_other_targets_and_an_accepted_filter_in_the_connectivity_test(checkout):
+    pass_all_before(checkout.reports, Phase.D2)
+    name, old, new = read_example("Run the connectivity test without the Internet")
+    checkout.edit(name, old, new)
+    checkout.run("--gate=D2.connectivity")
+    checkout.edit(name, "--curl-insecure ", "--test '!l7' ")
+    assert "a filter left out tests" in checkout.run("--gate=D2.connectivity", status=1)
+    checkout.run("--accept=D2.connectivity: no proxy", "--operator=Ada")
+    assert "ACCEPTED  D2.connectivity" in checkout.run("--gate=D2.connectivity")

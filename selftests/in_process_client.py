@@ -12,8 +12,10 @@ from rke2_acceptance.cluster.queries.kube.lists import METADATA_ONLY
 from rke2_acceptance.cluster.queries.preamble import COMMAND_PREAMBLE, OUTPUT_START_MARKER
 from rke2_acceptance.cluster.queries.requests import (
     CommandResult,
+    ExecResult,
     HostCommand,
     HttpResponse,
+    KubeExec,
     KubeGet,
 )
 from rke2_acceptance.cluster.transport.adaptation import adapt_request
@@ -23,11 +25,13 @@ from rke2_acceptance.cluster.transport.remote_client import RemoteClient
 from rke2_acceptance.cluster.transport.routes import list_api_endpoints
 from rke2_acceptance.cluster.transport.ssh.bastion import BastionTransport
 from rke2_acceptance.lab.api.server import handle_api_request
+from rke2_acceptance.lab.components.pods.in_container import ExecStartError, run_in_pod
 from rke2_acceptance.lab.model.host import LinkState, SshdState
 from rke2_acceptance.lab.model.pki import ClientIdentity
 from rke2_acceptance.lab.model.world import TcpOutcome
 from rke2_acceptance.lab.shell.commands import CommandExit, LinkCutError, run_ssh_command_batch
-from rke2_acceptance.lab.shell.streams import Stdin
+from rke2_acceptance.lab.shell.interpreter import Shell
+from rke2_acceptance.lab.shell.streams import Stdin, Streams
 
 
 class InProcessClient(RemoteClient):
@@ -56,6 +60,8 @@ class InProcessClient(RemoteClient):
         for request in requests:
             if isinstance(request, KubeGet):
                 results[request] = self._get_from_lab(world, request)
+            elif isinstance(request, KubeExec):
+                results[request] = await self._exec_in_agent(world, request)
         return {request: result for request, result in results.items() if result is not None}
 
     async def _run_in_lab(self, world, request):
@@ -88,16 +94,40 @@ class InProcessClient(RemoteClient):
         outputs = [stream.removeprefix(OUTPUT_START_MARKER) for stream in streams]
         return CommandResult(adapted, status, *outputs, *stopwatch.read())
 
-    def _get_from_lab(self, world, request):
-        """Return the API's response, or None if the transport would have to intervene."""
-        if request.headers not in {None, (METADATA_ONLY,)} or world.api_rules:
-            return None
+    def _find_api_server(self, world):
+        """Return the server that answers, or None if the transport would have to intervene."""
         endpoint = list_api_endpoints(self.cluster)[0]
         attempt = world.connect(world.bastion, endpoint.host, endpoint.port)
-        if attempt.outcome is not TcpOutcome.OPEN:
+        if world.api_rules or attempt.outcome is not TcpOutcome.OPEN:
             return None
         server = attempt.host
         if server.api_hangs or not _has_ordinary_certificates(world, server):
+            return None
+        return server
+
+    async def _exec_in_agent(self, world, request):
+        """Return the result of a command in a Cilium agent that no scenario answers, or None."""
+        is_scripted = any(reply.pod for reply in world.replies)
+        if request.container != "cilium-agent" or is_scripted:
+            return None
+        server = self._find_api_server(world)
+        pod = world.objects.peek("Pod", request.namespace, request.pod)
+        if not (server and pod and world.is_api_ready(server)):
+            return None
+        stopwatch, streams = Stopwatch(), Streams()
+        shell = Shell.login(world, server, server.machine.user)
+        try:
+            status = await run_in_pod(shell, streams, pod, request.container, list(request.argv))
+        except ExecStartError:
+            return None
+        return ExecResult(
+            request, status, bytes(streams.out), bytes(streams.err), *stopwatch.read()
+        )
+
+    def _get_from_lab(self, world, request):
+        """Return the API's response, or None if the transport would have to intervene."""
+        server = self._find_api_server(world)
+        if server is None or request.headers not in {None, (METADATA_ONLY,)}:
             return None
         stopwatch = Stopwatch()
         admin = ClientIdentity("system:admin", is_valid=True)

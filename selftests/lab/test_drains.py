@@ -12,7 +12,6 @@ CP, NODE = "rke-cp01", "rke-platform01"
 DRAIN = f"drain {NODE} --ignore-daemonsets --delete-emptydir-data"
 CAPTURES = load_captures("drain")
 UI = ("pdb-forbids", {"label": "k8s-app=hubble-ui", "name": "ui"})
-RELAY = "k8s-app=hubble-relay"
 
 
 def normalize_lines(text):
@@ -44,7 +43,7 @@ def evictable_pods(lab, node):
 
 @live_test(phase="w")
 async def test_a_drain_empties_the_node_and_its_pods_come_back_elsewhere(lab):
-    label = {"k8s-app": "hubble-relay"}
+    label = {"k8s-app": "hubble-ui"}
     before = {pod["metadata"]["uid"] for pod in lab.store.select("Pod", None, label)}
     assert_matches_capture(await lab.kubectl(CP, DRAIN), "drained")
     assert evictable_pods(lab, NODE) == set()
@@ -56,7 +55,7 @@ async def test_a_drain_empties_the_node_and_its_pods_come_back_elsewhere(lab):
     assert "Ready,SchedulingDisabled" in (await lab.kubectl(CP, f"get node {NODE}")).out
 
     def is_replaced():
-        deployment = lab.store.peek("Deployment", "kube-system", "hubble-relay")
+        deployment = lab.store.peek("Deployment", "kube-system", "hubble-ui")
         pods = lab.store.select("Pod", None, label)
         uids = {pod["metadata"]["uid"] for pod in pods}
         return deployment["status"].get("readyReplicas") == 1 and not uids & before
@@ -81,12 +80,17 @@ async def test_an_unmanaged_pod_is_refused_and_the_node_stays_cordoned(lab):
     assert "deleting Pods that declare no controller: default/by-hand" in result.err
 
 
-@live_test(("pdb-forbids", RELAY), UI, phase="w")
+@live_test(
+    ("emptydir-pod", {"node": NODE, "name": "web"}),
+    ("pdb-forbids", {"label": "app=web", "namespace": "default"}),
+    UI,
+    phase="w",
+)
 async def test_a_budget_blocks_a_drain_until_it_times_out(lab):
     result = await lab.kubectl(CP, f"{DRAIN} --timeout=200ms")
     assert_matches_capture(result, "held by a budget")
-    assert result.out.count("evicting pod kube-system/hubble-relay") > 2
-    assert any(name.startswith("hubble-relay") for name in evictable_pods(lab, NODE))
+    assert result.out.count("evicting pod kube-system/hubble-ui") > 2
+    assert any(name.startswith("hubble-ui") for name in evictable_pods(lab, NODE))
 
 
 @live_test(("emptydir-pod", NODE), phase="w")
@@ -100,13 +104,13 @@ async def test_emptydir_data_is_deleted_only_with_the_flag(lab):
     assert {pod["spec"].get("nodeName") for pod in pods} & {NODE} == set()
 
 
-@live_test(("eviction-accepted-but-pod-stays", RELAY), phase="w")
+@live_test(("eviction-accepted-but-pod-stays", "k8s-app=hubble-ui"), phase="w")
 async def test_a_drain_times_out_if_an_evicted_pod_stays(lab):
     result = await lab.kubectl(CP, f"{DRAIN} --timeout=200ms")
     assert result.rc == 1
-    assert 'error when waiting for pod "hubble-relay' in result.err
+    assert 'error when waiting for pod "hubble-ui' in result.err
     assert "to terminate: context deadline exceeded" in result.err
-    assert any(name.startswith("hubble-relay") for name in evictable_pods(lab, NODE))
+    assert any(name.startswith("hubble-ui") for name in evictable_pods(lab, NODE))
 
 
 @live_test("drained-node-stays-cordoned", phase="w")

@@ -51,7 +51,8 @@ IMAGES = {
     "cilium": Image(
         container_programs={
             "cilium-health": "cilium.health.run_cilium_health",
-            "cilium-dbg": "cilium.history.run_cilium_dbg",
+            "cilium-dbg": "cilium.settings.run_cilium_dbg",
+            "grep": "cilium.settings.run_grep",
         }
     ),
     "json-mock": Image(_SHELL_PROGRAMS),

@@ -13,6 +13,7 @@ from rke2_acceptance.lab.cluster.pod_index import (
     list_pod_addresses,
     resolve_target_port,
 )
+from rke2_acceptance.lab.components.cilium import cilium
 from rke2_acceptance.lab.components.network.state import POD_MTU, SMALL_PACKET
 from rke2_acceptance.lab.model.host import LinkState
 lazy from rke2_acceptance.lab.model.world import World
@@ -140,6 +141,9 @@ def connect_from_host(
     world: World, node: str, address: str, port: int
 ) -> PodConnectionOutcome | None:
     """Simulate a connection from a node's own network. Return None if no pod has the address."""
+    if port == cilium.HEALTH_PORT and (host := cilium.find_health_endpoint_host(world, address)):
+        is_open = cilium.reaches_health_endpoint(world, world.hosts[node], host)
+        return PodConnectionOutcome.SERVED if is_open else PodConnectionOutcome.DROPPED
     pod = find_pod_by_address(world.objects, address)
     if pod is None or world.objects.peek("Node", "", node) is None:
         return None

@@ -269,7 +269,9 @@ class Workloads:
         if workload.placement is _Placement.EVERYWHERE:
             return servers + agents, tolerates
         if self._layout.has(Part.RUNBOOK_SITE):
-            return servers if tolerates else agents or servers, tolerates
+            # The relay starts before the servers are tainted, and nothing evicts it afterwards.
+            stays = tolerates or workload.pod.name == "hubble-relay"
+            return servers if stays else agents or servers, tolerates
         taint = self._layout.server_taint
         if taint is None or taint[0] in tolerates or taint[2] == "PreferNoSchedule":
             return agents + servers, tolerates

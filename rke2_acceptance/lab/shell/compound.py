@@ -6,6 +6,7 @@ from collections.abc import Awaitable, Callable
 from dataclasses import replace
 from functools import partial
 
+from rke2_acceptance.lab.components.cilium.cilium import HEALTH_PORT
 from rke2_acceptance.lab.model.filesystem import FileError
 from rke2_acceptance.lab.model.world import TcpOutcome
 from rke2_acceptance.lab.shell.builtins import BUILTINS
@@ -77,7 +78,8 @@ async def _open_dev_tcp(shell: Shell, address: str, port: int, io: Streams) -> N
     # A program that the lab does not simulate accepts a connection, but serves nothing.
     if attempt.host and attempt.port in attempt.host.foreign_listeners:
         return
-    if outcome is TcpOutcome.DROPPED:
+    # Gates repeat the test of Cilium's tunnel, so its timeout would make rehearsals slow.
+    if outcome is TcpOutcome.DROPPED and (attempt.host or port != HEALTH_PORT):
         await asyncio.sleep(SYN_TIMEOUT_SECONDS)
     if outcome is not TcpOutcome.OPEN:
         shell.fail(io, f"connect: {CONNECT_ERROR_MESSAGES[outcome]}")

@@ -7,6 +7,10 @@ from typing import Any
 from rke2_acceptance.cluster.inventory.parts import Cni, Part
 from rke2_acceptance.lab.cluster.networking import find_pod_by_address
 from rke2_acceptance.lab.components.ceph import network as ceph_lan
+from rke2_acceptance.lab.components.cilium.cilium import (
+    find_health_endpoint_host,
+    reaches_health_endpoint,
+)
 from rke2_acceptance.lab.components.network.state import POD_MTU
 from rke2_acceptance.lab.model.host import Host, InterfaceAddress, LinkState
 from rke2_acceptance.lab.model.phase import Phase
@@ -256,6 +260,8 @@ async def ping(call: Invocation) -> int:
             world.ceph_lan.is_monitor_powered_off(target),
             63,
         )
+    elif host is None and (node := find_health_endpoint_host(world, target)):
+        alive, absent = reaches_health_endpoint(world, call.host, node), False
     if absent and "-q" not in options:
         for index in range(1, count + 1):
             call.print_lines(

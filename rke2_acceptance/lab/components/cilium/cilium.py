@@ -12,6 +12,7 @@ from rke2_acceptance.lab.components.pods.objects import (
     CONTROLLER_ADDED_LABELS,
     build_owner_references,
 )
+from rke2_acceptance.lab.model.host import LinkState
 from rke2_acceptance.lab.model.phase import Phase
 lazy from rke2_acceptance.lab.api.objects import ObjectStore
 lazy from rke2_acceptance.lab.model.host import Host
@@ -22,6 +23,7 @@ lazy from rke2_acceptance.lab.model.world import World
 SYSTEM_NAMESPACE = "kube-system"
 CILIUM_CONFIGMAP = "cilium-config"
 HUBBLE_PORT = 4244
+HEALTH_PORT = 4240
 
 
 @dataclass(slots=True)
@@ -34,8 +36,8 @@ class CiliumState:
     hosts_without_tunnel: set[str] = field(default_factory=set)
     # Hosts whose agent has health checking disabled.
     hosts_without_health_check: set[str] = field(default_factory=set)
-    # Whether the agents run without health endpoints.
-    endpoint_health_disabled: bool = False
+    # The values that agents still run with although cilium-config has changed, by the pod's UID.
+    old_settings: dict[str, dict[str, str]] = field(default_factory=dict)
     # The subsystem, state and message of the problem that each agent reports.
     agent_problems: dict[str, tuple[str, str, str]] = field(default_factory=dict)
 
@@ -68,6 +70,8 @@ def build_cilium_configmap(seed: Seed, layout: Layout, created: datetime) -> Kub
         **{f"enable-{feature}": "true" for feature in enabled},
         "enable-hubble": str(layout.has(Part.HUBBLE)).lower(),
         "enable-ipv6": str(bool(layout.pod_cidr_v6)).lower(),
+        "enable-k8s-networkpolicy": "true",
+        "enable-policy": "default",
         "ipam": "kubernetes" if is_bundled else "cluster-pool",
         "kube-proxy-replacement": str(not layout.has(Part.KUBE_PROXY)).lower(),
         "routing-mode": "tunnel",
@@ -108,6 +112,23 @@ def is_agent_serving(world: World, host: Host) -> bool:
     """Return whether the Cilium agent on the host is ready and its runtime is up."""
     pod = find_agent_pod(world.objects, host)
     return pod is not None and is_pod_ready(pod) and "containerd" in host.processes
+
+
+def find_health_endpoint_host(world: World, address: str) -> Host | None:
+    """Return the host whose health endpoint has this address, or None."""
+    for item in world.objects.iterate("CiliumNode"):
+        if address in item["spec"].get("health", {}).values():
+            return world.hosts.get(item["metadata"]["name"])
+    return None
+
+
+def reaches_health_endpoint(world: World, source: Host, target: Host) -> bool:
+    """Return whether the target's health endpoint answers the source, through the tunnel."""
+    hosts = () if source is target else (source, target)
+    return is_agent_serving(world, target) and all(
+        host.link is LinkState.UP and host.name not in world.cilium.hosts_without_tunnel
+        for host in hosts
+    )
 
 
 def is_hubble_serving(world: World, host: Host) -> bool:

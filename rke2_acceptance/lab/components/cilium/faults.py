@@ -196,12 +196,31 @@ def inject_tunnel_blocked(world: World, node: str = "rke-cp02") -> None:
 def inject_health_checking_off(world: World, node: str = "rke-cp02") -> None:
     """Disable health checking on the node, so that nothing reports on its tunnel."""
     world.cilium.hosts_without_health_check.add(require_host(world, node).name)
+    _remove_health_endpoint(world, node)
+
+
+def _remove_health_endpoint(world: World, node: str) -> None:
+    """Remove the address from the CiliumNode, as an agent without a health endpoint does."""
+    if world.objects.peek("CiliumNode", "", node):
+        world.objects.merge(
+            "CiliumNode", "", node, {"spec": {"health": {"ipv4": None, "ipv6": None}}}
+        )
 
 
 @fault("endpoint-health-off", "the agents check each other, but have no health endpoints")
 def inject_endpoint_health_off(world: World) -> None:
     """Remove the health endpoints, so that agents probe each other only outside the tunnel."""
-    world.cilium.endpoint_health_disabled = True
+    for node in world.hosts:
+        _remove_health_endpoint(world, node)
+
+
+@fault("cilium-old-setting", "the node's agent still runs with this value, until it is restarted")
+def inject_old_setting(
+    world: World, node: str = "rke-cp02", key: str = "enable-policy", value: str = "never"
+) -> None:
+    """Leave the agent as `helm upgrade` does, which changes only cilium-config."""
+    if pod := find_agent_pod(world.objects, require_host(world, node)):
+        world.cilium.old_settings.setdefault(pod["metadata"]["uid"], {})[key] = value
 
 
 @fault("cilium-pool", "Cilium assigns pod addresses from this network instead of the cluster's")

@@ -1,20 +1,23 @@
 """A healthy cluster of six nodes with Cilium, and ops01 as the runbook provisions it."""
 
 import json
+import re
 from dataclasses import dataclass, field
 from datetime import timedelta
 from functools import cache
+from itertools import permutations
 from typing import Any
 
 from rke2_acceptance.cluster.queries.requests import (
     WORKSTATION,
     ExecResult,
+    HostCommand,
     HttpResponse,
     KubeExec,
     NoResponse,
 )
 from selftests.components.joined import ADDRESSES, NODES, JoinedWorld, build_joined_world
-from selftests.components.world import AT, Reply, wetopi
+from selftests.components.world import AT, Reply, build_result, wetopi
 from selftests.lab.world import ask, world_at
 
 OPS = "wetopi-ops01"
@@ -58,6 +61,7 @@ DAEMONSETS = "/apis/apps/v1/daemonsets"
 ENDPOINTS = "/apis/cilium.io/v2/ciliumendpoints"
 CONFIG = "/api/v1/namespaces/kube-system/configmaps/cilium-config"
 ON_POD_NETWORK = ("coredns", "autoscaler", "metrics", "relay")
+DRIFT = "cilium_drift_checker_config_delta"
 COMMIT = "ce065f2" + "0" * 33
 DIGEST = "ab" * 32
 
@@ -71,16 +75,54 @@ class CiliumWorld(JoinedWorld):
     config: dict[str, str] | None = field(default_factory=dict)
     views: dict[str, Any] = field(default_factory=dict)
     ends: dict[str, Reply] = field(default_factory=dict)
+    # The output of the probe on each closed path from a node to another's health endpoint.
+    closed: dict[tuple[str, str], str] = field(default_factory=dict)
+    answers_pings: bool = False
+    # The values with which an agent runs in place of cilium-config's, by its pod.
+    old_settings: dict[str, dict[str, str]] = field(default_factory=dict)
+
+    def cut_off(self, node):
+        """Drop the tunnel's packets to and from the node."""
+        self.closed |= {path: "124" for path in permutations(NODES, 2) if node in path}
+
+    def _answer_tunnel_test(self, request):
+        self.sent.append(request)
+        self.happens(self, self.clock())
+        if request.command.startswith("ping"):
+            return build_result(request, Reply(rc=0 if self.answers_pings else 1))
+        lines = [
+            f"{ip} {self.closed.get((request.host, NODES[int(ip.split('.')[2])]), '0')}\n"
+            for ip in request.command.partition(";")[0].split()[3:]
+        ]
+        return build_result(request, self.ends.get(request.host) or Reply("".join(lines)))
+
+    def _run_in_agent(self, request):
+        if request.argv == ("cilium-health", "status", "-o", "json"):
+            return Reply(json.dumps(self.views[request.pod]))
+        config = self.config or {}
+        settings = config | {"config-sources": '[{"kind":"config-map"}]'}
+        settings |= self.old_settings.get(request.pod, {})
+        if request.argv[0] == "grep":
+            files = [(path, settings.get(path.rpartition("/")[2])) for path in request.argv[3:]]
+            return Reply("".join(f"{path}:{value}\n" for path, value in files if value), rc=2)
+        assert request.argv == ("cilium-dbg", "metrics", "list", "-p", DRIFT, "-o", "json")
+        drift = sum(settings[key] != value for key, value in config.items())
+        return Reply(json.dumps([{"name": DRIFT, "value": drift}]))
 
     def _answer(self, request):
+        if isinstance(request, HostCommand) and re.search("/4240|^ping", request.command):
+            return self._answer_tunnel_test(request)
         if not isinstance(request, KubeExec):
             return super()._answer(request)
         self.sent.append(request)
         now = AT + timedelta(seconds=self.clock())
         self.happens(self, self.clock())
-        assert request.argv == ("cilium-health", "status", "-o", "json")
         assert (request.namespace, request.container) == ("kube-system", "cilium-agent")
-        reply = self.ends.get(request.pod) or Reply(json.dumps(self.views[request.pod]))
+        reply = (
+            self.ends.get(f"{request.pod} {request.argv[0]}")
+            or self.ends.get(request.pod)
+            or self._run_in_agent(request)
+        )
         if reply.silent:
             return NoResponse(request, reply.silent, now, self.slow)
         if reply.rc >= 400:

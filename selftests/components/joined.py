@@ -256,7 +256,10 @@ def build_joined_world():
             world.say(name, command, Reply(text))
         world.ciliumnodes[name] = {
             "metadata": {"name": name},
-            "spec": {"ipam": {"podCIDRs": [f"10.64.{number}.0/24", f"fd00:{number}::/64"]}},
+            "spec": {
+                "health": {"ipv4": f"10.64.{number}.118"},
+                "ipam": {"podCIDRs": [f"10.64.{number}.0/24", f"fd00:{number}::/64"]},
+            },
             "status": {"ipam": {"operator-status": {}}},
         }
         world.pods += [

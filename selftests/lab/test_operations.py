@@ -8,7 +8,7 @@ from rke2_acceptance.cluster.queries.host.git import (
     parse_git_status,
 )
 from rke2_acceptance.cluster.queries.host.tcp import TcpResult, parse_port_probes
-from rke2_acceptance.components.cilium.health import parse_agent_health
+from rke2_acceptance.components.cilium.probes import parse_agent_health
 from rke2_acceptance.components.cilium.release import parse_helm_releases
 from rke2_acceptance.components.cilium.status import parse_cilium_status
 from rke2_acceptance.components.preconditions.bastion import parse_tool_version

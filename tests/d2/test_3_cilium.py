@@ -3,17 +3,12 @@
 from typing import TYPE_CHECKING
 
 from rke2_acceptance.api import gate, require_no_findings
-from rke2_acceptance.cluster.queries.findings import Level, get_level
+from rke2_acceptance.cluster.queries.gate_warnings import require_only_warnings
 from rke2_acceptance.common.messages.text import format_count
 from rke2_acceptance.components.cilium import connectivity
 from rke2_acceptance.components.cilium import hubble as hubble_checks
 from rke2_acceptance.components.cilium.connectivity import run_connectivity_test
-from rke2_acceptance.components.cilium.lan import (
-    CiliumLan,
-    check_tunnel_in_use,
-    list_tunnel_sources,
-    wait_for_tunnel_probes,
-)
+from rke2_acceptance.components.cilium.lan import CiliumLan, check_tunnel_in_use, list_lan_warnings
 from rke2_acceptance.components.cilium.status import (
     check_agent_on_every_node,
     check_cilium_status,
@@ -56,8 +51,6 @@ def test_cilium_status_is_good_on_every_node(
     cilium_lan: CiliumLan,
     nodes: Nodes,
     cluster: Cluster,
-    wait: Wait,
-    run: Run,
     record: Record,
 ) -> None:
     """Runbook D2: `cilium status --wait` → all agents ready, Hubble Ok/Enabled.
@@ -71,12 +64,9 @@ def test_cilium_status_is_good_on_every_node(
     check_softly(check_cilium_status, status, registered, cluster)
     check_softly(check_agent_on_every_node, status, cluster)
     # E.5 tested the tunnel before the workers joined.
-    policy = wait_policy(run, within="cilium_status")
-    tunnel = wait_for_tunnel_probes(cilium_lan.tunnel.polling(), wait, policy)
-    record("tunnel tested from", list_tunnel_sources(tunnel))
-    findings = check_tunnel_in_use(tunnel, cluster)
-    record("remarks", [finding for finding in findings if get_level(finding) is Level.WARN])
-    require_no_findings(findings)
+    lan = cilium_lan.tunnel()
+    record("tunnel tested from", lan.tunnel.sources)
+    require_only_warnings(record, (*check_tunnel_in_use(lan), *list_lan_warnings(lan)))
 
 
 @gate(
@@ -136,7 +126,7 @@ def _assert_flow_count_grows(hubble: Hubble, cluster: Cluster, wait: Wait, recor
 @gate(
     "D2.hubble",
     claim="hubble-relay is connected to every node, and its flow count is increasing",
-    label="hubble-relay sees flows of every node",
+    label="hubble-relay is connected to every node",
 )
 @retry(
     within="cilium_status",
@@ -158,7 +148,9 @@ def test_hubble_relay_hears_every_node(
 
 @gate("D2.flows", claim="Hubble shows real flows with identities and verdicts")
 @retry(within="cilium_status", until="Hubble shows flows")
-def test_hubble_shows_real_flows(hubble: Hubble, nodes: Nodes, record: Record) -> None:
+def test_hubble_shows_real_flows(
+    hubble: Hubble, nodes: Nodes, cluster: Cluster, record: Record
+) -> None:
     """Runbook D2: `hubble observe --since 5m` → real flows with identities and VERDICTs.
 
     STOP: hubble observe empty.
@@ -168,4 +160,5 @@ def test_hubble_shows_real_flows(hubble: Hubble, nodes: Nodes, record: Record) -
     record("flows", summary)
     verdicts = join_words(f"{count} {name}" for name, count in summary["verdicts"].items())
     record("observed", f"Hubble returned {format_count(summary['flows'], 'flow')} ({verdicts}).")
+    check_softly(hubble_checks.check_no_node_errors, flows, cluster)
     require_no_findings(hubble_checks.check_flows_observed(flows, nodes.via_api()))

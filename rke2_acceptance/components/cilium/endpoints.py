@@ -4,7 +4,7 @@ The pod CIDRs of a CiliumNode can differ from the Node's `spec.podCIDR`. That is
 allocation, which Cilium does not have to use.
 """
 
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Collection, Iterable, Iterator, Mapping
 from dataclasses import dataclass
 from functools import partial
 from ipaddress import IPv4Network, ip_address, ip_network
@@ -37,23 +37,60 @@ from rke2_acceptance.common.findings.causes import Cause
 from rke2_acceptance.common.findings.repairs import Effect
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.common.messages.text import format_first_names, format_omitted, sanitize
-from rke2_acceptance.components.cilium.agents import OPERATOR_LOGS, SHOW_CILIUM_CONFIG
+from rke2_acceptance.components.cilium.agents import (
+    OPERATOR,
+    OPERATOR_LOGS,
+    SHOW_CILIUM_CONFIG,
+    list_restart_steps,
+    quote_name,
+)
 from rke2_acceptance.components.cilium.release import (
     build_cilium_config_request,
     parse_cilium_config,
 )
 lazy from rke2_acceptance.cluster.inventory.cluster import Cluster
 
-POD_POOL_HINT: Final = f"{SHOW_CILIUM_CONFIG} | grep cluster-pool-ipv4-cidr"
-"""The command that shows the configured pod pool. Cilium's default is 10.0.0.0/8."""
+POD_POOL_HINT: Final = f"{SHOW_CILIUM_CONFIG} | grep -E ' (ipam|cluster-pool-ipv4-cidr):'"
+"""The command that shows the IPAM mode and the pool. Cilium's default is 10.0.0.0/8."""
 _MAX_NAME_LENGTH: Final = 120
 
 _MAX_LISTED_PODS: Final = 10
-_RESTART_HINT: Final = Fix(
-    "restart the pod: it predates Cilium, or Cilium lost track of it",
-    Effect.STOPS,
-    Effect.REPLACES_PODS,
+_RESTART_POD: Final = (
+    "restart the pod: it predates Cilium, or Cilium lost track of it. If no controller owns it, "
+    "create it again afterwards."
 )
+_DELETE_PODS: Final = "kubectl delete pods -A --field-selector=spec.hostNetwork=false"
+
+
+def list_pool_repair_steps(wrong: Iterable[str], all_nodes: Collection[str]) -> tuple[Fix, ...]:
+    """Return the steps that give the `wrong` nodes a new range.
+
+    The operator reads the pool only when it starts, and allocates only to a CiliumNode without a
+    range. That object outlives a drain and `helm uninstall`. An agent adopts a range when it
+    starts, and a pod keeps its address until it is replaced.
+    """
+    names = [quote_name(name) for name in sorted(set(wrong))]
+    delete_pods = [f"{_DELETE_PODS},spec.nodeName={name}" for name in names]
+    effects = Effect.CHANGES_ETCD, Effect.STOPS, Effect.REPLACES_PODS
+    is_everywhere = len(names) >= len(all_nodes)
+    return (
+        get_repair("H25.pod-cidr"),
+        *list_restart_steps(workload=OPERATOR),
+        Fix(
+            f"kubectl delete ciliumnodes {'--all' if is_everywhere else ' '.join(names)}", *effects
+        ),
+        *list_restart_steps(),
+        *(Fix(command, *effects) for command in ([_DELETE_PODS] if is_everywhere else delete_pods)),
+    )
+
+
+def _list_nodes_outside(nodes: Mapping[str, CiliumNode], cluster: Cluster) -> list[str]:
+    """Return the nodes that have a range outside the cluster's pod network."""
+    return [
+        name
+        for name, node in nodes.items()
+        if not all(cidr.subnet_of(cluster.network.pods) for cidr in node.pod_cidrs)
+    ]
 
 
 class CiliumNodes(Observer):
@@ -114,6 +151,7 @@ def _check_node_allocations(
 ) -> Iterator[Finding]:
     """Yield a finding for each missing or unexpected CiliumNode, and each invalid pod CIDR."""
     expected_names, pod_network = {node.name for node in cluster.nodes}, cluster.network.pods
+    pool_repair = list_pool_repair_steps(_list_nodes_outside(cilium_nodes, cluster), cilium_nodes)
     for name in sorted(expected_names - cilium_nodes.keys()):
         yield Finding(
             f"{name} has no CiliumNode",
@@ -150,7 +188,7 @@ def _check_node_allocations(
                     f"Cilium's podCIDR {cidr} is not inside {pod_network}",
                     where=name,
                     diagnose=[POD_POOL_HINT],
-                    fix=[get_repair("H25.pod-cidr")],
+                    fix=pool_repair,
                 )
 
 
@@ -173,7 +211,7 @@ def _check_no_cidr_overlap(cilium_nodes: Mapping[str, CiliumNode]) -> Iterator[F
                 message,
                 where=f"{name}, {widest[1]}",
                 diagnose=[OPERATOR_LOGS],
-                fix=[get_repair("H25.pod-cidr")],
+                fix=list_pool_repair_steps([name], cilium_nodes),
             ).copy_with(shows=Cause.DUPLICATE_ADDRESS)
         else:
             widest = network, name
@@ -345,18 +383,29 @@ def _list_pod_network_pods(network: PodNetwork) -> list[RunningPod]:
     return [pod for pod in network.pods if not pod.host_network and not pod.deleting]
 
 
+def _list_steps_to_replace(pod: RunningPod) -> list[Fix]:
+    """Return the repair for a pod that Cilium has not set up."""
+    namespace, _, name = map(quote_name, pod.name.partition("/"))
+    steps = _RESTART_POD, f"kubectl -n {namespace} delete pod {name}"
+    return [Fix(step, Effect.STOPS, Effect.REPLACES_PODS) for step in steps]
+
+
 def _check_pod_endpoint(pod: RunningPod, network: PodNetwork, cluster: Cluster) -> Finding | None:
     """Return a finding if the pod's address or CiliumEndpoint is wrong, or else None."""
     description, where = f"pod {excerpt(pod.name)} on {excerpt(pod.node)}", sanitize(pod.node, 80)
     ipv4 = [address for address in map(ip_address, pod.addresses) if address.version == 4]
     if foreign := [address for address in ipv4 if address not in cluster.network.pods]:
+        # A pod from before Cilium has such an address on a node whose range is right.
+        wrong = _list_nodes_outside(network.nodes, cluster)
         details = [f"that is not in the cluster's pod network {cluster.network.pods}"]
         return PermanentFinding(
             f"{description} has {foreign[0]}",
             where=where,
             details=details,
             diagnose=[POD_POOL_HINT],
-            fix=[get_repair("H25.pod-cidr")],
+            fix=list_pool_repair_steps(wrong, network.nodes)
+            if pod.node in wrong
+            else _list_steps_to_replace(pod),
             identity=[f"{description} has an address outside {cluster.network.pods}"],
         )
     details = [] if ipv4 else ["it has no IPv4 address"]
@@ -377,7 +426,7 @@ def _check_pod_endpoint(pod: RunningPod, network: PodNetwork, cluster: Cluster) 
             f"Cilium does not manage {description}",
             where=where,
             details=details,
-            hint=_RESTART_HINT,
+            fix=_list_steps_to_replace(pod),
             may_be_effect=not (outside and pod_cidrs),
             identity=[f"{description}: {detail}" for detail in details],
         )

@@ -29,18 +29,31 @@ from rke2_acceptance.cluster.queries.json_models import JsonModel, as_json
 from rke2_acceptance.cluster.queries.kube import objects
 from rke2_acceptance.cluster.queries.kube.configuration import ConfigMap
 from rke2_acceptance.cluster.queries.kube.model import parse_object
-from rke2_acceptance.cluster.queries.query import Observer, Query, query
+from rke2_acceptance.cluster.queries.kube.pods import parse_pods
+from rke2_acceptance.cluster.queries.query import Observer, Query, Uncached, query
 from rke2_acceptance.cluster.queries.requests import HostCommand, KubeGet
 from rke2_acceptance.cluster.queries.results import (
     ParseError,
     Unknown,
     excerpt,
+    require_known,
     require_unique,
     value_or_unknown,
 )
 from rke2_acceptance.common.findings.repairs import Effect
 from rke2_acceptance.common.findings.verdicts import InconclusiveError, Verdict
 from rke2_acceptance.common.messages.text import join_abbreviated
+from rke2_acceptance.components.cilium.agents import (
+    OPERATOR,
+    Agent,
+    list_restart_steps,
+    list_running_agents,
+)
+from rke2_acceptance.components.cilium.settings import (
+    AgentSettings,
+    CiliumSettings,
+    check_agent_settings,
+)
 from rke2_acceptance.components.nodes.pins import PIN_CAUSE, format_pin_hint
 from rke2_acceptance.components.pods.system_components import (
     CILIUM_AGENT,
@@ -95,7 +108,7 @@ _PARTS_BY_CONFIG_KEY: Final = {
 """The settings that are checked only if the cluster has a certain part."""
 _CORRECT_VALUES: Final = Fix(
     "Correct kubernetes/cilium/values.yaml in a reviewed change, and upgrade the Helm release with "
-    "it. Cilium's playbook refuses to run once Cilium is installed.",
+    "it. Cilium's playbook refuses to run once Cilium is installed. Then restart the agents:",
     Effect.CHANGES_ETCD,
     Effect.STOPS,
     Effect.REPLACES_PODS,
@@ -245,6 +258,18 @@ class CiliumRelease(Observer):
             value_or_unknown(lambda: objects.parse_response_or_none(config, parse_cilium_config)),
         )
 
+    @query
+    def agent_settings(self) -> Query[dict[Agent, AgentSettings | Unknown]]:
+        """Return the settings with which each running agent runs now."""
+        # A rollout may have replaced the pods since the phase's batch.
+        result = yield Uncached(objects.build_list_request(self.cluster, "/api/v1/pods"))
+        agents = self.or_placeholder(
+            lambda: list_running_agents(objects.parse_response(result, parse_pods).pods),
+            [Agent("", "<each agent>")],
+        )
+        settings = self.observer_for(CiliumSettings).by_agent.subquery(agents)
+        return dict((yield Uncached(settings)))
+
 
 class HelmRelease(JsonModel, frozen=True):
     """A Helm release at its latest revision. `chart` includes the version: `cilium-1.20.1`."""
@@ -294,6 +319,16 @@ def check_cilium_installation(installation: CiliumInstallation, cluster: Cluster
         (*_check_helm_release(installation, cluster), *_check_config(installation, cluster)),
         unknown,
     )
+
+
+def check_agents_use_config(
+    agents: Mapping[Agent, AgentSettings | Unknown], installation: CiliumInstallation
+) -> Findings:
+    """Return a finding for each agent whose settings differ from cilium-config."""
+    if not agents:
+        message, hint = "no Cilium agent is running", Diagnose(CILIUM_AGENT.hint)
+        return (Finding(message, level=Level.UNKNOWN, hint=hint, may_be_effect=True),)
+    return tuple(check_agent_settings(agents, require_known(installation.config) or {}))
 
 
 def list_release_warnings(installation: CiliumInstallation) -> list[str]:
@@ -397,10 +432,11 @@ def _check_helm_release(installation: CiliumInstallation, cluster: Cluster) -> I
 
 def _check_config(installation: CiliumInstallation, cluster: Cluster) -> Iterator[Finding]:
     """Yield a finding if cilium-config is missing, and for each key with a wrong value."""
+    steps = (_CORRECT_VALUES, *list_restart_steps())
     if installation.config is None:
         yield Finding(
             f"ConfigMap {SYSTEM_NAMESPACE}/{CONFIG_MAP_NAME} does not exist",
-            hint=_CORRECT_VALUES,
+            fix=steps,
             may_be_effect=True,
         )
     elif not isinstance(installation.config, Unknown):
@@ -410,7 +446,7 @@ def _check_config(installation: CiliumInstallation, cluster: Cluster) -> Iterato
                 continue
             if config.get(key) != expected:
                 observed = _describe_setting(config, key)
-                yield Finding(observed, expected=f"expected {expected}", hint=_CORRECT_VALUES)
+                yield Finding(observed, expected=f"expected {expected}", fix=steps)
         # The other modes ignore the pool. E.6 checks the addresses that pods get in any mode.
         if _uses_cluster_pool(config):
             yield from _check_pod_pool(config, cluster)
@@ -469,9 +505,16 @@ def list_pool_warnings(
 
 def _check_pod_pool(config: Mapping[str, str], cluster: Cluster) -> Iterator[Finding]:
     """Yield a finding unless the pool is inside the pod network and has a range for each node."""
-    build_finding = partial(
-        Finding, _describe_setting(config, _POD_POOL_KEY), hint=get_repair("H25.pod-cidr")
+    correct = Fix(
+        f"Set `ipam.operator.clusterPoolIPv4PodCIDRList` in Cilium's values to ranges inside "
+        f"{cluster.network.pods}, keeping any that is in use there. Upgrade the release, and "
+        "restart the operator and the agents. E.6 shows how to replace a node's wrong range.",
+        Effect.CHANGES_ETCD,
+        Effect.STOPS,
+        Effect.REPLACES_PODS,
     )
+    steps = (correct, *list_restart_steps(workload=OPERATOR), *list_restart_steps())
+    build_finding = partial(Finding, _describe_setting(config, _POD_POOL_KEY), fix=steps)
     pools = _parse_pod_pools(config)
     if not pools or not all(pool.subnet_of(cluster.network.pods) for pool in pools):
         yield build_finding(expected=f"expected ranges inside {cluster.network.pods}")

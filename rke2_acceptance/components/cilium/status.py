@@ -57,6 +57,8 @@ _REQUEST_FAILED: Final = re.compile(
     r"|provide credentials|rate limiter|etcdserver:|the server (?:is|was|has)|\bEOF\b"
 )
 """Errors that are about the CLI's own requests to the API, and say nothing about Cilium."""
+_APPENDED_LOG: Final = re.compile(r"(?<=\d): [^\n]*\blevel=.*", re.DOTALL)
+"""The piece of a crashed agent's log that follows its exit code. It begins and ends in mid-line."""
 
 AGENT_DAEMONSET: Final = "cilium"
 OPERATOR_DEPLOYMENT: Final = "cilium-operator"
@@ -369,7 +371,7 @@ def describe_problems(
     faults += [noun for count, noun in counts for _ in range(count)]
     finding = Finding(
         message,
-        details=map(excerpt, messages[:_MAX_DETAIL_LINES]),
+        details=[excerpt(_APPENDED_LOG.sub("", text)) for text in messages[:_MAX_DETAIL_LINES]],
         hint=hint,
         subjects=[Subject(kind, f"kube-system/{pod}")],
     )

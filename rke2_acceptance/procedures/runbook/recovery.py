@@ -77,8 +77,15 @@ _BY_PHASE: Final[dict[Step, Rollback]] = {
             "The cluster has no other CNI, and RKE2 will not install one, so pods lose their "
             "network. Uninstall Cilium only with a plan for replacing it."
         ),
-        steps=("Run `helm uninstall cilium --namespace kube-system`.",),
-        afterwards="Install Cilium again, and run the gates of phase E (`-m gate_e`).",
+        steps=(
+            "Run `helm uninstall cilium --namespace kube-system`, and wait for its pods to end.",
+            "Run `kubectl delete ciliumnodes --all`, or the nodes keep their old pod ranges.",
+        ),
+        afterwards=(
+            "Install Cilium again, and replace the pods that have addresses from before with "
+            "`kubectl delete pods -A --field-selector=spec.hostNetwork=false`. Then run the gates "
+            "of phase E (`-m gate_e`)."
+        ),
     ),
     Phase.D: _WORKERS,
     Phase.D2: _build_rollback(

@@ -23,13 +23,12 @@ from rke2_acceptance.cluster.queries.polling import (
 )
 from rke2_acceptance.cluster.queries.results import Unknown
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
-from rke2_acceptance.components.cilium.lan import CiliumLan, wait_for_agent_probes
+from rke2_acceptance.components.cilium.lan import CiliumLan, wait_until_connected
 from rke2_acceptance.components.secrets.encryption import (
     ClusterEncryption,
     EncryptionStatus,
     wait_for_encryption_status,
 )
-from selftests.components.cilium.test_cilium_lan import BAD
 from selftests.components.gate_runner import FakeClock
 from selftests.components.installed import build_cilium_world
 from selftests.components.world import wetopi
@@ -111,19 +110,21 @@ def test_different_encryption_hashes_are_quoted():
 @pytest.mark.parametrize("is_api_lost", [True, False])
 def test_a_failed_probe_between_cilium_agents_is_quoted(is_api_lost):
     world = build_cilium_world()
-    world.probe("rke-cp01", "rke-cp03", http=BAD, icmp=BAD)
+    world.cut_off("rke-cp03")
     first = CiliumLan(world.cluster, world).connectivity()
     samples = iter([first])
 
     def poll(_check):
-        wait_for_agent_probes(sample, wait, WaitPolicy("", 10, 1))
+        wait_until_connected(sample, wait, WaitPolicy("", 10, 1))
 
     def sample():
         if lan := next(samples, None):
             return lan
         if is_api_lost:
             raise InconclusiveError(LOST)
-        return replace(first, agents=first.agents | {"rke-cp01": Unknown(LOST)})
+        return replace(
+            first, tunnel=replace(first.tunnel, errors={}, unknown={"rke-cp01": Unknown(LOST)})
+        )
 
     _, quote = lose_connection_after(poll)
     assert quote.startswith("the last conclusive poll found: ")

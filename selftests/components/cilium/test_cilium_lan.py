@@ -1,11 +1,12 @@
-"""Tests of E.5, which checks the Hubble port and the tunnel between all pairs of nodes."""
+"""Tests of E.5, which checks the Hubble port between all pairs of nodes, and the tunnel."""
 
 import json
-from dataclasses import replace
 
 import pytest
 
-from rke2_acceptance.components.cilium.lan import CiliumLan, check_tunnel_in_use
+from rke2_acceptance.cluster.queries.results import ParseError
+from rke2_acceptance.components.cilium.lan import CiliumLan, list_lan_warnings
+from rke2_acceptance.components.cilium.probes import parse_agent_health
 from selftests.components import gate_runner
 from selftests.components.cilium.verdicts import expect
 from selftests.components.installed import agent, build_cilium_world, build_port_probe_command, view
@@ -59,62 +60,62 @@ def test_unusable_port_probe_output_is_inconclusive(world, reply):
 
 
 @pytest.mark.parametrize(
-    ("probes", "verdict", "message"),
+    ("text", "verdict", "message"),
     [
-        ({"http": BAD, "icmp": BAD}, "FAIL", "not reach rke-cp03's endpoint `10.64.2.118`"),
-        ({"http": BAD}, "FAIL", "http: `Connection timed out`"),
-        ({"icmp": BAD}, "FAIL", "icmp: `Connection timed out`"),
-        ({"http": NEVER}, "UNKNOWN", "has not probed rke-cp03 with http"),
-        ({"http": None, "icmp": None}, "UNKNOWN", "has not probed rke-cp03 with icmp and http"),
-        ({"ip": ""}, "UNKNOWN", "knows no endpoint of rke-cp03"),
-        ({"ip": "", "http": None, "icmp": None}, "UNKNOWN", "knows no endpoint of rke-cp03"),
-        ({"http": {"latency": 1}}, "PASS", ""),
-        ({"http": {**GOOD, "lastProbed": "yesterday"}}, "UNKNOWN", "lastProbed"),
-        ({"http": {**GOOD, "status": 3}}, "UNKNOWN", "status"),
+        ("124", "FAIL", "not reach rke-cp03's endpoint `10.64.2.118`"),
+        (REFUSED, "FAIL", "TCP 4240 from rke-cp02: `refused`"),
+        ("127 timeout: failed to run command", "UNKNOWN", "unrecognized error"),
     ],
 )
-def test_one_endpoint(world, probes, verdict, message):
-    world.probe("rke-cp01", "rke-cp03", **probes)
+def test_one_endpoint(world, text, verdict, message):
+    world.closed["rke-cp02", "rke-cp03"] = text
     expect(world, "E.5", verdict, message)
 
 
-def test_reaching_only_the_node_address_is_inconclusive(world):
-    for health in world.views.values():
-        for entry in health["nodes"]:
-            del entry["health-endpoint"]
-    outcome = expect(world, "E.5", "UNKNOWN", "endpoint health checking is off")
+@pytest.mark.parametrize("probe", [BAD, NEVER, None])
+def test_an_agents_own_probes_do_not_decide(world, probe):
+    world.probe("rke-cp01", "rke-cp03", http=probe, icmp=probe)
+    assert not expect(world, "E.5", "PASS").expect("PASS", waited=0.0).facts.get("remarks")
+
+
+@pytest.mark.parametrize("address", ["", "$(reboot)", "10.64.2.118; reboot"])
+def test_a_node_without_a_usable_endpoint_is_inconclusive(world, address):
+    world.ciliumnodes["rke-cp03"]["spec"]["health"]["ipv4"] = address
+    outcome = expect(world, "E.5", "UNKNOWN", "health checking is off", "rollout restart")
     assert outcome.waited == 0.0
-
-
-def test_an_agents_probe_of_its_own_node_is_ignored(world):
-    world.probe("rke-cp01", "rke-cp01", http=BAD, icmp=BAD)
-    expect(world, "E.5", "PASS")
+    assert "reboot" not in str(world.sent)
 
 
 @pytest.mark.parametrize(
-    ("reply", "message"),
+    "reply",
     [
-        (
-            Reply(stderr="Error: Cannot get status: … no such file or directory\n", rc=1),
-            "exited with status 1",
-        ),
-        (Reply("OK\n"), "cannot be parsed"),
-        (Reply(silent="the stream ended without a status"), "without a status"),
-        (Reply('{"kind": "Status", "message": "error dialing backend"}', rc=500), "dialing"),
-        (Reply(json.dumps(view("rke-cp02"))), "reports its node as `rke-cp02`"),
-        (Reply("x", cut=1), "read cap"),
+        Reply(stderr="Error: Cannot get status: … no such file or directory\n", rc=1),
+        Reply("OK\n"),
+        Reply(silent="the stream ended without a status"),
+        Reply('{"kind": "Status", "message": "pods/exec is forbidden"}', rc=403),
+        Reply("x", cut=1),
     ],
 )
-def test_an_unusable_health_report_is_inconclusive(world, reply, message):
+def test_the_tunnel_is_tested_without_a_health_report(world, reply):
     world.ends[agent("rke-cp01")] = reply
-    expect(world, "E.5", "UNKNOWN", message)
-
-
-def test_the_cluster_prefix_of_node_names_is_ignored(world):
-    for health in world.views.values():
-        for node in (health["local"], *health["nodes"]):
-            node["name"] = f"wetopi/{node['name']}"
     expect(world, "E.5", "PASS")
+    world.cut_off("rke-cp03")
+    expect(world, "E.5", "FAIL", "does not reach rke-cp03")
+
+
+def test_the_cluster_prefix_of_node_names_is_ignored():
+    health = view("rke-cp01")
+    for node in (health["local"], *health["nodes"]):
+        node["name"] = f"wetopi/{node['name']}"
+    report = parse_agent_health(json.dumps(health))
+    assert (report.local_node, list(report.nodes)) == ("rke-cp01", [*CPS, *WORKERS])
+
+
+@pytest.mark.parametrize("probe", [{"lastProbed": "yesterday"}, {"status": 3}])
+def test_a_malformed_probe_is_refused(world, probe):
+    world.probe("rke-cp01", "rke-cp03", http=GOOD | probe)
+    with pytest.raises(ParseError, match=next(iter(probe))):
+        parse_agent_health(json.dumps(world.views[agent("rke-cp01")]))
 
 
 @pytest.mark.parametrize("count", [0, 2])
@@ -163,35 +164,31 @@ def test_a_control_plane_that_is_not_registered_is_unknown(world):
     expect(world, "E.5", "UNKNOWN", "rke-cp02 is not registered")
 
 
-@pytest.mark.parametrize("probes", [{"http": BAD, "icmp": BAD}, {"http": NEVER, "icmp": NEVER}])
-def test_an_agents_next_probe_is_waited_for(world, probes):
-    world.probe("rke-cp01", "rke-cp03", **probes)
-    world.later(90, lambda: world.probe("rke-cp01", "rke-cp03", http=GOOD, icmp=GOOD))
-    outcome = expect(world, "E.5", "PASS")
-    assert 90 <= outcome.waited < 110
-
-
 @pytest.mark.parametrize("gate", ["E.5", "D2.status"])
-class TestFirstProbe:
+class TestTunnel:
     @pytest.fixture(autouse=True)
-    def _join_node(self, world, monkeypatch):
+    def _add_gate(self, monkeypatch):
         test = test_3_cilium.test_cilium_status_is_good_on_every_node
         gates = gate_runner.load_gate_functions() | {"D2.status": test}
         monkeypatch.setattr(gate_runner, "load_gate_functions", lambda: gates)
-        limits = replace(world.cluster.limits, nodes_ready_poll=100)
-        world.cluster = replace(world.cluster, limits=limits)
+
+    def test_a_node_that_no_agent_has_probed_yet_passes_at_once(self, world, gate):
         world.probe("rke-cp01", "rke-cp03", http=None, icmp=None)
+        expect(world, gate, "PASS").expect("PASS", waited=0.0)
 
-    @pytest.mark.parametrize(("result", "verdict"), [(GOOD, "PASS"), (BAD, "FAIL")])
-    def test_a_result_after_two_intervals_decides(self, world, gate, result, verdict):
-        world.later(2 * 154, lambda: world.probe("rke-cp01", "rke-cp03", http=result, icmp=result))
-        expect(world, gate, verdict)
+    def test_an_endpoint_that_is_starting_is_waited_for(self, world, gate):
+        world.cut_off("rke-cp03")
+        world.later(30, world.closed.clear)
+        assert 30 <= expect(world, gate, "PASS").waited < 50
 
-    def test_no_result_is_inconclusive(self, world, gate):
-        expect(world, gate, "UNKNOWN", "has not probed rke-cp03")
+    def test_a_dead_tunnel_fails_although_the_last_probes_succeeded(self, world, gate):
+        world.cut_off("rke-cp03")
+        outcome = expect(world, gate, "FAIL", "does not reach rke-cp03", "UDP 8472")
+        assert outcome.text.count("does not reach") == 1
 
-    def test_an_agent_that_stops_answering_does_not_pass(self, world, gate):
-        world.later(50, lambda: world.ends.update({agent("rke-cp01"): Reply(silent="no answer")}))
+    def test_a_node_that_stops_answering_does_not_pass(self, world, gate):
+        world.closed["rke-cp02", "rke-cp03"] = "124"
+        world.later(20, lambda: world.ends.update({"rke-cp02": Reply(silent="no answer")}))
         expect(world, gate, "UNKNOWN")
 
 
@@ -207,7 +204,7 @@ def test_blocked_probes_of_the_hosts_give_one_warning(world, protocol, traffic):
 
     (warning,) = expect(world, "E.5", "PASS").facts["remarks"]
 
-    assert f"with {traffic} do not reach rke-cp02, rke-cp03 from rke-cp01" in warning
+    assert f"with {traffic} did not reach rke-cp02, rke-cp03 from rke-cp01" in warning
 
 
 def publish_addresses(world, *addresses):
@@ -233,13 +230,19 @@ def test_a_ciliumnode_with_another_address_than_its_node_warns(world, addresses,
 
 def test_a_broken_tunnel_names_the_wrong_address(world):
     publish_addresses(world, "10.72.0.20")
-    world.probe("rke-cp01", "rke-cp02", icmp=BAD)
+    world.cut_off("rke-cp02")
     expect(world, "E.5", "FAIL", "has the address 10.72.0.20, but its Node has 10.72.0.22")
 
 
-@pytest.mark.parametrize("port", [8472, None])
-def test_the_probes_of_the_hosts_warn_with_a_tunnel_and_with_native_routing(world, port):
+@pytest.mark.parametrize("mode", ["tunnel", "native"])
+def test_the_probes_of_the_hosts_warn_with_a_tunnel_and_with_native_routing(world, mode):
+    world.config["routing-mode"] = mode
     get_host_probes(world, "rke-cp01", "rke-cp02")["primary-address"]["http"] = BAD
-    lan = CiliumLan(world.cluster, world).connectivity()
-    (warning,) = check_tunnel_in_use((port, lan), world.cluster)
+    (warning,) = list_lan_warnings(CiliumLan(world.cluster, world).tunnel())
     assert (warning.level, "TCP 4240" in warning) == ("WARN", True)
+
+
+def test_pings_that_do_not_reach_an_endpoint_warn(world):
+    world.probe("rke-cp01", "rke-cp03", icmp=BAD)
+    (warning,) = expect(world, "E.5", "PASS").facts["remarks"]
+    assert "with ICMP did not reach rke-cp03" in warning

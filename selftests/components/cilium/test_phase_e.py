@@ -67,9 +67,9 @@ def test_a_failed_api_request_is_inconclusive(gate, reply):
         world = build_cilium_world()
         world.bodies = {path: reply}
         outcome = run_gate(world, gate.id, standing=BEFORE)
-        if gate.id == "E.5" and path.endswith("/ciliumnodes"):
-            # The comparison of addresses can only warn, so it is not needed for a verdict.
-            assert "were not checked" in outcome.expect("PASS").facts["remarks"][0]
+        if gate.id == "E.5" and path.endswith("/cilium-config"):
+            # It only chooses the port that a repair names.
+            outcome.expect("PASS")
         else:
             assert outcome.verdict == "UNKNOWN", (path, outcome.text)
 
@@ -132,8 +132,7 @@ def test_without_hubble_a_wrong_chart_and_a_blocked_tunnel_still_fail():
     world = build_world_without(Part.HUBBLE)
     world.say(OPS, LIST, Reply(json.dumps([release(chart="cilium-1.19.0")])))
     assert "cilium-1.19.0" in run_gate(world, "E.7").expect("FAIL").text
-    probe = world.views["cilium-0"]["nodes"][1]["health-endpoint"]["primary-address"]
-    probe["http"] = probe["http"] | {"status": "Connection timed out"}
+    world.cut_off("rke-cp02")
     assert "the tunnel does not reach" in run_gate(world, "E.5").expect("FAIL").text
 
 
@@ -164,15 +163,11 @@ def test_kube_proxy_is_required_unless_the_inventory_disables_it(gate_id):
     assert list(outcome.facts["left_out"]) == ["kube-proxy"]
 
 
-@pytest.mark.parametrize(
-    ("failed", "working"),
-    [(["http"], "pings"), (["icmp"], "TCP connections"), (["http", "icmp"], "")],
-)
-def test_only_a_tunnel_that_carries_nothing_is_to_be_opened(failed, working):
+@pytest.mark.parametrize("answers_pings", [True, False])
+def test_only_a_tunnel_that_carries_nothing_is_to_be_opened(answers_pings):
     world = build_cilium_world()
-    probe = world.views["cilium-0"]["nodes"][1]["health-endpoint"]["primary-address"]
-    for protocol in failed:
-        probe[protocol] = probe[protocol] | {"status": "Connection timed out"}
+    world.cut_off("rke-cp02")
+    world.answers_pings = answers_pings
     text = run_gate(world, "E.5").expect("FAIL").text
-    assert ("allow UDP 8472" in text) == (not working)
-    assert (f"{working} cross the tunnel" in text) == bool(working)
+    assert ("allow UDP 8472" in text) == (not answers_pings)
+    assert ("pings cross the tunnel" in text) == answers_pings

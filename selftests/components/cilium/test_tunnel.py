@@ -1,22 +1,20 @@
-"""D2.status tests the tunnel that Cilium uses, once the workers have joined."""
+"""The test of the tunnel names the node at fault, and the port that Cilium uses."""
 
-from itertools import permutations
+from itertools import combinations, permutations
 
 import pytest
 
-from rke2_acceptance.cluster.queries.requests import KubeExec
-from rke2_acceptance.components.cilium import lan
+from rke2_acceptance.components.cilium.tunnel import Tunnel, check_tunnel
 from selftests.components import gate_runner
-from selftests.components.installed import NODES, build_cilium_world
+from selftests.components.installed import NODES
 from selftests.operations.health.harness import fault, merge
 from selftests.operations.rolls.harness import serve_roll
 from tests.d2 import test_3_cilium
 
-pytestmark = pytest.mark.thorough
-
 WORKER = "rke-platform02"
 
 
+@pytest.mark.thorough
 def test_only_the_blocked_worker_is_named_with_the_port_in_use(tmp_path, monkeypatch):
     gates = {"D2.status": test_3_cilium.test_cilium_status_is_good_on_every_node}
     monkeypatch.setattr(gate_runner, "load_gate_functions", lambda: gates)
@@ -42,17 +40,63 @@ def test_only_the_blocked_worker_is_named_with_the_port_in_use(tmp_path, monkeyp
         assert "was not checked" in run_with({}).expect("PASS").facts["remarks"][0]
 
 
-@pytest.mark.parametrize("blocked", [None, *NODES])
-def test_a_sample_of_the_agents_finds_any_blocked_node(blocked, monkeypatch):
-    monkeypatch.setattr(lan, "_MAX_TUNNEL_SOURCES", 3)
-    world = build_cilium_world()
-    for source, target in permutations(NODES, 2):
-        if blocked in {source, target}:
-            world.probe(source, target, http={"status": "Connection timed out"})
+def run_test(world, names=NODES, sources=None):
+    addresses = {name: f"10.64.{NODES.index(name)}.118" for name in names}
+    return Tunnel(world.cluster, world).test(addresses, sources)
 
-    tunnel = lan.CiliumLan(world.cluster, world).tunnel()
-    findings = lan.check_tunnel_in_use(tunnel, world.cluster)
 
-    assert [finding.where for finding in findings] == ([blocked] if blocked else [])
-    assert sum(isinstance(request, KubeExec) for request in world.sent) == 3
-    assert lan.list_tunnel_sources(tunnel) == list(NODES[::2])
+def list_blamed(world, names=NODES, sources=None):
+    return [finding.where for finding in check_tunnel(run_test(world, names, sources), {}, {})]
+
+
+def test_each_node_is_tested_once_in_each_direction(world):
+    sources, targets = zip(*run_test(world).open_paths, strict=True)
+    assert sorted(sources) == sorted(targets) == sorted(NODES)
+    assert len(world.sent) == len(NODES)
+
+
+def test_two_sources_are_enough_to_reach_every_node(world):
+    test = run_test(world, sources=[WORKER])
+    assert sorted(target for _, target in test.open_paths) == sorted(NODES)
+    assert sorted(test.sources) == [NODES[0], WORKER]
+
+
+@pytest.mark.parametrize("sources", [None, [WORKER]])
+@pytest.mark.parametrize("blocked", [*combinations(NODES, 1), *combinations(NODES, 2)])
+def test_exactly_the_blocked_nodes_are_named(world, blocked, sources):
+    for node in blocked:
+        world.cut_off(node)
+    assert sorted(list_blamed(world, sources=sources)) == sorted(blocked)
+
+
+@pytest.mark.parametrize("blocked", NODES[:3])
+def test_the_blocked_one_of_three_nodes_is_named(world, blocked):
+    world.cut_off(blocked)
+    assert list_blamed(world, NODES[:3]) == [blocked]
+
+
+@pytest.mark.parametrize("end", [0, 1], ids=["outbound", "inbound"])
+def test_a_node_that_is_blocked_in_one_direction_is_named(world, end):
+    world.closed = {path: "124" for path in permutations(NODES, 2) if path[end] == WORKER}
+    assert list_blamed(world) == [WORKER]
+
+
+@pytest.mark.parametrize(
+    ("config", "advice"),
+    [
+        ({}, "UDP 8472"),
+        ({"enable-wireguard": "true"}, "UDP 51871"),
+        ({"routing-mode": "native"}, "has a route"),
+    ],
+)
+def test_the_only_advice_is_about_the_path_in_use(world, config, advice):
+    world.cut_off(WORKER)
+    (finding,) = check_tunnel(run_test(world), config, {})
+    assert [advice in step for step in finding.fix] == [True]
+    assert not finding.subjects
+
+
+def test_the_identity_is_one_that_earlier_acceptances_cover(world):
+    world.cut_off(WORKER)
+    (finding,) = check_tunnel(run_test(world), {}, {})
+    assert {*finding.identity} <= {f"the tunnel from {n} to {WORKER} fails http" for n in NODES}

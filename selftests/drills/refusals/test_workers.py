@@ -14,8 +14,9 @@ from rke2_acceptance.components.workers.worker_drill import UNSCHEDULABLE_TAINT
 from rke2_acceptance.drills.locks import DrillRefusedError, StopRequestedError
 from rke2_acceptance.drills.node_return import NODE_OBJECT
 from rke2_acceptance.drills.recovery import UndoFailedError
-from selftests.components.joined import LONG_AGO, WORKERS, at, pod_object
-from selftests.components.world import Reply
+from selftests.components.installed import CONFIG
+from selftests.components.joined import LONG_AGO, NODES, WORKERS, at, pod_object
+from selftests.components.world import Reply, build_result
 from selftests.drills.refusals.cluster import ClusterHosts
 from selftests.drills.refusals.harness import (
     BOOT_ID,
@@ -68,6 +69,19 @@ class Workers(ClusterHosts):
         self.effects[DRAIN] = self.drain
         self.effects[UNCORDON] = lambda: self.nodes[DRAINED].update(spec={})
         self.effects[REBOOT] = self.reboot
+        self.kubernetes.bodies[CONFIG] = Reply(rc=404)
+        self.blocked = ""
+
+    def _answer_command(self, request):
+        if "/4240" not in request.command and not request.command.startswith("ping"):
+            return super()._answer_command(request)
+        lines = [
+            f"{ip} {124 if self.blocked in {request.host, NODES[int(ip.split('.')[2])]} else 0}\n"
+            for ip in request.command.partition(";")[0].split()[3:]
+            if ip.endswith(".118")
+        ]
+        is_ping = request.command.startswith("ping")
+        return build_result(request, Reply("".join(lines), rc=int(is_ping)))
 
     def set_ready_replicas(self, count):
         replica_set = {
@@ -123,6 +137,12 @@ def test_a_worker_is_rebooted(cluster):
     run(hosts.build_drill(build_reboot))
     assert hosts.changes == [REBOOT]
     assert any(command.endswith(REBOOT) for command in hosts.commands(REBOOTED))
+
+
+def test_a_worker_whose_tunnel_is_dead_after_the_reboot_fails_the_drill(hosts):
+    hosts.effects["log reboot: done"] = lambda: setattr(hosts, "blocked", REBOOTED)
+    with pytest.raises(CheckFailedError, match=f"the tunnel does not reach {REBOOTED}"):
+        run(hosts.build_drill(build_reboot))
 
 
 UNHEALTHY = {

@@ -104,6 +104,7 @@ breaking:
   agent-not-serving: {finds: H16.not-ready}
   tunnel-blocked: {finds: H25.pod-network}
   policies-ignored: {finds: H25.policies}
+  cilium-old-setting: {finds: H25.old-settings}
   hubble-disabled: {finds: H25.missing}
   hubble-relay-down: {finds: H25.error}
   hubble-port-dropped: {finds: H25.hubble-port}

@@ -6,9 +6,11 @@ from datetime import date, timedelta
 import pytest
 
 from rke2_acceptance.cluster.inventory.cluster import Waiver
+from rke2_acceptance.lab.components.cilium.cilium import find_agent_pod
 from rke2_acceptance.operations.health.checks.cilium import check_cilium, check_lost_events
 from selftests.components.captured import find_capture_by_title
 from selftests.operations.health.harness import fault, merge, reply, timestamp
+from selftests.operations.health.test_api_only import LOGIN
 
 BASTION, WORKER = "wetopi-ops01", "rke-platform02"
 AGENTS = "workload kube-system/cilium"
@@ -38,6 +40,16 @@ def agent_not_ready(minutes, reason="PodInitializing"):
     ready = {"type": "Ready", "status": "False", "lastTransitionTime": timestamp(minutes=minutes)}
     container = {"name": "cilium-agent", "ready": False, "state": {"waiting": {"reason": reason}}}
     return agent_on_worker({"status": {"conditions": [ready], "containerStatuses": [container]}})
+
+
+def configure(data):
+    return merge("ConfigMap", {"data": data}, namespace="kube-system", name="cilium-config")
+
+
+def ready_for(seconds, **selection):
+    ready = {"type": "Ready", "status": "True", "lastTransitionTime": timestamp(seconds=seconds)}
+    patch = {"status": {"conditions": [ready]}}
+    return merge("Pod", patch, namespace="kube-system", labels={"k8s-app": "cilium"}, **selection)
 
 
 def waiver(subject):
@@ -100,7 +112,12 @@ def test_real_reports(lab, title, failure, cause):
             "FAIL",
         ),
         (reply(BASTION, "cilium status", rc=124), f"H25.unknown {BASTION}", "UNKNOWN"),
-        (reply(BASTION, "cilium-health", rc=1), f"H25.unknown {BASTION}", "UNKNOWN"),
+        (reply(WORKER, "/4240", rc=1), f"H25.unknown {WORKER}", "UNKNOWN"),
+        (fault("cilium-old-setting"), "H25.old-settings rke-cp02", "FAIL"),
+        (fault("cilium-old-setting", key="cluster-name"), "H25.old-settings rke-cp02", "WARN"),
+        (configure({"enable-policy": "never"}), "H25.policies cilium", "FAIL"),
+        (configure({"policy-audit-mode": "true"}), "H25.policies cilium", "FAIL"),
+        (configure({"enable-k8s-networkpolicy": "false"}), "H25.policies cilium", "FAIL"),
     ],
 )
 def test_each_problem_gives_one_finding(lab, change, finding, level):
@@ -148,12 +165,65 @@ def test_a_wrong_address_of_a_ciliumnode_warns_or_explains_the_failure(lab):
 
 
 @pytest.mark.thorough
-def test_a_failed_probe_from_before_the_agent_was_ready_is_no_finding(lab):
-    ready = {"type": "Ready", "status": "True", "lastTransitionTime": timestamp(seconds=0)}
-    # Any agent may be the one that probes, the worker's own included, so all are restarted.
-    patch = {"status": {"conditions": [ready]}}
-    restarted = merge("Pod", patch, namespace="kube-system", labels={"k8s-app": "cilium"})
-    assert h25(lab, fault("tunnel-blocked", node=WORKER), restarted).findings == []
+@pytest.mark.parametrize(("seconds", "levels"), [(5, []), (600, ["FAIL"])])
+def test_only_the_endpoint_of_a_new_agent_may_be_silent(lab, seconds, levels):
+    silent = reply("*", r"in 10.64.4.118;.*/4240", "10.64.4.118 124\n")
+    again = [
+        reply("*", rf"in 10.64.4.118 {ip};.*/4240", f"10.64.4.118 124\n{ip} 0\n")
+        for ip in (f"10.64.{number}.118" for number in range(6))
+    ]
+    result = h25(lab, silent, *again, ready_for(seconds, on=WORKER))
+    assert list(result.levels.values()) == levels
+
+
+@pytest.mark.thorough
+def test_a_new_agent_does_not_excuse_a_dead_tunnel(lab):
+    result = h25(lab, fault("tunnel-blocked", node=WORKER), ready_for(0))
+    assert result.levels == {f"H25.pod-network {WORKER}": "FAIL"}
+
+
+@pytest.mark.thorough
+class TestWithOnlyTheApi:
+    @pytest.mark.parametrize("node", ["rke-cp01", WORKER])
+    def test_a_failed_probe_names_the_node(self, lab, node):
+        result = h25(lab, fault("tunnel-blocked", node=node), api_login=LOGIN)
+        assert result.levels == {f"H25.pod-network {node}": "FAIL"}
+        assert "hello" not in result.text
+
+    @pytest.mark.parametrize("changes", [[], [fault("tunnel-blocked", node=WORKER)]])
+    def test_a_probe_from_before_the_agent_was_ready_does_not_count(self, lab, changes):
+        result = h25(lab, *changes, ready_for(0, on=WORKER), api_login=LOGIN)
+        assert result.levels == {"H25.unknown cilium": "UNKNOWN"}
+        assert f"no result yet for {WORKER}" in result.text
+
+    def test_new_agents_are_not_taken_for_disabled_health_checking(self, lab):
+        result = h25(lab, ready_for(0), api_login=LOGIN)
+        assert result.levels == {"H25.unknown cilium": "UNKNOWN"}
+        assert "disabled" not in result.text
+
+    def test_an_agent_with_old_settings_fails(self, lab):
+        result = h25(lab, fault("cilium-old-setting"), api_login=LOGIN)
+        assert result.levels == {"H25.old-settings rke-cp02": "FAIL"}
+
+    def test_without_permission_to_exec_both_parts_are_left_out(self, lab):
+        forbidden = fault("api-answers", request="/exec", status=403)
+        result = h25(lab, forbidden, api_login=LOGIN)
+        assert (result.verdict, result.findings) == ("PASS", [])
+        assert {"the pod network", "the agents' settings"} <= result.facts["left_out"].keys()
+        assert h25(lab, forbidden).verdict == "UNKNOWN"
+
+
+@pytest.mark.thorough
+def test_the_repair_of_a_wrong_pool_replaces_the_ciliumnodes_and_then_the_pods(lab):
+    steps = h25(lab, fault("cilium-pool")).findings[0].fix
+    assert [" ".join(step.split()[-3:]) for step in steps[1:]] == [
+        "rollout restart deployment/cilium-operator",
+        "rollout status deployment/cilium-operator",
+        "delete ciliumnodes --all",
+        "rollout restart daemonset/cilium",
+        "rollout status daemonset/cilium",
+        "pods -A --field-selector=spec.hostNetwork=false",
+    ]
 
 
 @pytest.mark.thorough
@@ -202,3 +272,16 @@ def test_lost_events_of_an_unreachable_agent_are_unknown(lab):
     (finding,) = h26(lab, fault("agent-down")).findings
     assert (finding.level, finding.where) == ("UNKNOWN", "rke-cp02")
     assert AGENTS in finding.symptom_of
+
+
+@pytest.mark.thorough
+def test_an_overflow_of_hubbles_queue_warns(lab):
+    def overflow(world):
+        pod = find_agent_pod(world.objects, world.hosts[WORKER])
+        line = 'level=warn msg="hubble events queue is full: dropping messages"'
+        world.containers.get_or_create(world, pod, "cilium-agent").append_log_line(
+            line, world.now()
+        )
+
+    assert h26(lab).findings == []
+    assert h26(lab, overflow).levels == {f"H26.lost-events {WORKER}": "WARN"}

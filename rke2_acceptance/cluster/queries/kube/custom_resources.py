@@ -148,8 +148,14 @@ class _CiliumNodeAddress(Struct, frozen=True):
     ip: str = ""
 
 
+class _HealthAddresses(Struct, frozen=True):
+    ipv4: str = ""
+    ipv6: str = ""
+
+
 class _CiliumNodeSpec(Struct, frozen=True):
     addresses: tuple[_CiliumNodeAddress, ...] | None = None
+    health: _HealthAddresses = _HealthAddresses()
     ipam: _IpamSpec = _IpamSpec()
 
 

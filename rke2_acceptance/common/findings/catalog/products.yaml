@@ -66,13 +66,20 @@ H25.identities:
   meaning: >-
     The cluster is running out of Cilium identities, usually because one label has many values.
   limit: It fails at {cilium_identities_used_percent} % of 65,535.
-  repair: Remove the label that differs for every pod, or exclude it in Cilium's `labels` setting.
+  repair: >-
+    Remove the label that differs for every pod, or exclude it in Cilium's `labels` setting and
+    restart the agents.
   effects: [changes-etcd]
 
 H25.pod-network:
   policy: [caused-by-restart]
-  meaning: Cilium's own probes do not reach a node through the pod network.
-  repair: If a firewall is between the nodes, allow the pod network's traffic, ICMP and TCP 4240.
+  meaning: >-
+    A node's health endpoint cannot be reached through the pod network, or the node reaches no
+    other. With SSH, each node connects to the next one now. With only the API, one agent's last
+    probe counts if it is newer than the node's agent.
+  repair: >-
+    If a firewall is between the nodes, allow the tunnel in both directions: UDP 8472 for VXLAN,
+    6081 for Geneve, or 51871 for WireGuard.
   effects: [harmless]
 
 H25.probes-disabled:
@@ -80,8 +87,8 @@ H25.probes-disabled:
   meaning: Cilium's health checking is off, so this check cannot test the pod network.
   limit: There is no threshold, and it only warns.
   repair: >-
-    Turn on health checking in Cilium's values, or test the pod network with `rke2-acceptance
-    network`.
+    Turn on health checking in Cilium's values and restart the agents, or test the pod network with
+    `rke2-acceptance network`.
   effects: [changes-etcd]
 
 H25.other-cni:
@@ -116,18 +123,35 @@ H25.pod-cidr:
   policy: []
   meaning: A node's pod range overlaps another node's, or is outside the cluster's pod network.
   repair: >-
-    Compare Cilium's address pool with `cluster-cidr` and the inventory. The pool is set in Cilium's
-    values, as `ipam.operator.clusterPoolIPv4PodCIDRList`. Do not edit a pool that is in use: a node
-    must be drained before it gets a new range.
-  effects: [stops]
+    If only the inventory differs from `cluster-cidr`, correct the inventory. Otherwise plan an
+    outage of the pods. With `ipam.mode: cluster-pool`, put
+    `ipam.operator.clusterPoolIPv4PodCIDRList` inside `cluster-cidr` and upgrade the release. With
+    `kubernetes`, a Node whose own `spec.podCIDR` is wrong must be replaced. Then restart the
+    operator, delete the wrong CiliumNodes, restart the agents, and delete those nodes' pods. A pod
+    without a controller does not come back.
+  effects: [changes-etcd, stops, replaces-pods]
 
 H25.policies:
   policy: []
-  meaning: Cilium is configured never to enforce NetworkPolicies.
+  meaning: >-
+    Cilium is configured not to enforce NetworkPolicies: `enable-policy` is `never`,
+    `policy-audit-mode` is `true`, or `enable-k8s-networkpolicy` is `false`.
   repair: >-
-    Review the existing policies, which will start to block traffic, and then set
-    `policyEnforcementMode` to `default` in Cilium's values.
-  effects: [changes-etcd]
+    Review the existing policies, which will start to block traffic. Then correct
+    `policyEnforcementMode`, `policyAuditMode` or `k8sNetworkPolicy.enabled` in Cilium's values,
+    upgrade the release, and restart the agents.
+  effects: [changes-etcd, stops, replaces-pods]
+
+H25.old-settings:
+  policy: []
+  meaning: >-
+    An agent runs with other settings than cilium-config has. It reads them only when its pod
+    starts, and `helm upgrade` restarts no agent.
+  limit: >-
+    It fails for the routing mode, the tunnel protocol, the IPAM mode, the replacement of
+    kube-proxy, Hubble and the enforcement of policies, and warns for any other setting.
+  repair: Review cilium-config, and then restart the agents.
+  effects: [stops, replaces-pods]
 
 H25.hubble-port:
   policy: [caused-by-restart]
@@ -139,10 +163,13 @@ H25.hubble-port:
 
 H26.lost-events:
   policy: []
-  meaning: A Cilium agent has lost events in the last 24 hours, so Hubble's flows have gaps.
+  meaning: >-
+    A Cilium agent has lost events in the last 24 hours, so Hubble's flows have gaps. Its status
+    counts the kernel's losses, and the last 1,000 lines of its log show those of Hubble's queue.
   limit: There is no threshold, and it only warns.
   repair: >-
-    Give the agent more CPU, or raise Cilium's monitor aggregation so that there are fewer events.
+    Give the agent more CPU, or raise Cilium's monitor aggregation or `hubble.eventQueueSize`, and
+    restart the agents.
   effects: [changes-etcd]
 
 H27.not-installed:

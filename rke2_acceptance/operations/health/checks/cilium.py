@@ -8,39 +8,34 @@ from typing import Any, Final
 
 from rke2_acceptance.cluster.inventory.parts import Cni, Part
 from rke2_acceptance.cluster.queries.context import Measurement, node_cause
-from rke2_acceptance.cluster.queries.finding_catalog import get_repair
 from rke2_acceptance.cluster.queries.findings import Finding, Fix, Level, Urgency
 from rke2_acceptance.cluster.queries.host.tcp import Ports
 from rke2_acceptance.cluster.queries.json_models import convert_json
-from rke2_acceptance.cluster.queries.kube import objects
 from rke2_acceptance.cluster.queries.kube.custom_resources import CiliumNodeObject
-from rke2_acceptance.cluster.queries.kube.lists import get_nodes, get_objects, get_pods
+from rke2_acceptance.cluster.queries.kube.lists import get_objects
 from rke2_acceptance.cluster.queries.kube.nodes import Nodes
 from rke2_acceptance.cluster.queries.kube.workloads import DaemonSet
-from rke2_acceptance.cluster.queries.results import ParseError, Unknown, excerpt, value_or_unknown
+from rke2_acceptance.cluster.queries.results import Unknown, excerpt, value_or_unknown
 from rke2_acceptance.cluster.queries.subjects import Kind, Subject
-from rke2_acceptance.common.findings.repairs import Effect, Premise
 from rke2_acceptance.components.cilium import status as cli
 from rke2_acceptance.components.cilium.agents import (
     OPERATOR_LOGS,
     SHOW_CILIUM_CONFIG,
+    Agent,
     list_joined_nodes,
 )
-from rke2_acceptance.components.cilium.endpoints import POD_POOL_HINT
+from rke2_acceptance.components.cilium.endpoints import POD_POOL_HINT, list_pool_repair_steps
 from rke2_acceptance.components.cilium.health import (
+    QUEUE_IS_FULL,
     AgentStatus,
     CiliumCluster,
     Endpoint,
     is_component_pod,
 )
 from rke2_acceptance.components.cilium.lan import (
-    ALLOW_PROBES,
-    CHECK_NATIVE_ROUTES,
     HUBBLE_PORT,
-    explain_one_failed_protocol,
 )
-from rke2_acceptance.components.cilium.node_addresses import describe_wrong_addresses
-from rke2_acceptance.components.cilium.release import parse_cilium_config
+from rke2_acceptance.components.cilium.settings import check_policies_enforced
 from rke2_acceptance.components.cilium.status import (
     AGENT_DAEMONSET,
     RELAY_DEPLOYMENT,
@@ -48,16 +43,12 @@ from rke2_acceptance.components.cilium.status import (
     iter_error_messages,
 )
 from rke2_acceptance.operations.diagnosis.causes import API_CAUSE
-from rke2_acceptance.operations.health.checks import workloads
-from rke2_acceptance.procedures.rolls.rules import list_nodes_in_transition
+from rke2_acceptance.operations.health.checks import cilium_agents, workloads
 lazy from rke2_acceptance.cluster.inventory.cluster import Cluster, Node
-lazy from rke2_acceptance.cluster.queries.kube.model import Reference
 lazy from rke2_acceptance.cluster.queries.kube.pods import Pod
-lazy from rke2_acceptance.components.cilium.health import EndpointProbe
 lazy from rke2_acceptance.components.cilium.status import CiliumStatusReport, ReportedProblems
 lazy from rke2_acceptance.operations.health.context import HealthContext
 
-_CONFIG_PATH: Final = "/api/v1/namespaces/kube-system/configmaps/cilium-config"
 # Multus and kube-router are left out, because they are commonly run together with Cilium.
 _OTHER_CNI: Final = re.compile(r"\b(canal|flannel|calico-node|weave-net|antrea-agent|kube-ovn)\b")
 
@@ -68,15 +59,6 @@ _WAIVABLE_AS_CILIUM: Final = (("H25", "cilium"),)
 _NOT_A_TRANSITION: Final = re.compile(r"BackOff|Err|Invalid|OOMKilled")
 _ENDPOINTS_NOT_READY: Final = re.compile(r"\d+ endpoints are not ready")
 _BROKEN_ENDPOINT_STATES: Final = frozenset({"not-ready", "invalid"})
-_OPEN_PATH_STEPS: Final[tuple[Fix, ...]] = (
-    ALLOW_PROBES,
-    Fix(
-        "also allow the tunnel there (by default UDP 8472, or 6081 with Geneve).",
-        Effect.HARMLESS,
-        premise=Premise.TUNNEL,
-    ),
-    CHECK_NATIVE_ROUTES,
-)
 
 
 def _check_network(ctx: HealthContext) -> Iterator[Finding]:
@@ -134,11 +116,15 @@ def _check_pod_cidrs(ctx: HealthContext, nodes: Collection[str]) -> Iterator[Fin
         ),
         key=lambda pair: (pair[0].version, pair),
     )
+    outside = []
     for network, node in networks:
         pods = ctx.cluster.network.pods if network.version == 4 else ctx.cluster.network.pods_v6
         if pods and (network.network_address not in pods or network.prefixlen < pods.prefixlen):
-            message = f"Cilium gives its pods addresses from {network}, which is outside {pods}"
-            yield _build_finding("pod-cidr", node, message, POD_POOL_HINT, cause="cilium pool")
+            outside.append((node, f"{network}, which is outside {pods}"))
+    steps = list_pool_repair_steps((node for node, _ in outside), cidrs)
+    for node, description in outside:
+        message = f"Cilium gives its pods addresses from {description}"
+        yield _build_finding("pod-cidr", node, message, POD_POOL_HINT, steps, cause="cilium pool")
     for (first, owner), (second, node) in pairwise(networks):
         if first.overlaps(second):
             message = f"its pod CIDR {second} overlaps {first} of {owner}"
@@ -147,18 +133,14 @@ def _check_pod_cidrs(ctx: HealthContext, nodes: Collection[str]) -> Iterator[Fin
                 node,
                 message,
                 OPERATOR_LOGS,
+                list_pool_repair_steps([node], cidrs),
                 subjects=[Subject(Kind.COMPONENT, "cilium-operator", node)],
             )
 
 
-def _get_wrong_addresses(ctx: HealthContext) -> dict[str, str]:
-    """Return a message for each node whose CiliumNode has another address than its Node."""
-    return describe_wrong_addresses(get_objects(ctx, CiliumNodeObject), get_nodes(ctx).values())
-
-
 def _check_node_addresses(ctx: HealthContext, nodes: Collection[str]) -> Iterator[Finding]:
     """Yield a warning for each of these nodes whose CiliumNode has another address."""
-    for node, message in _get_wrong_addresses(ctx).items():
+    for node, message in cilium_agents.get_wrong_addresses(ctx).items():
         if node in nodes:
             yield _build_finding(
                 "node-address",
@@ -171,16 +153,10 @@ def _check_node_addresses(ctx: HealthContext, nodes: Collection[str]) -> Iterato
 
 
 def _check_policy_enforcement(ctx: HealthContext) -> Iterator[Finding]:
-    """Yield a finding if Cilium is configured never to enforce NetworkPolicies."""
-    (result,) = ctx.client.send([objects.build_list_request(ctx.cluster, _CONFIG_PATH)]).values()
-    config = objects.parse_response(result, parse_cilium_config)
-    if not config:
-        raise ParseError("the ConfigMap cilium-config has no data")
-    if config.get("enable-policy") == "never":
-        message = "NetworkPolicies are not enforced, because `enable-policy` is `never`"
-        yield _build_finding(
-            "policies", "cilium", message, f"{SHOW_CILIUM_CONFIG} | grep enable-policy"
-        )
+    """Yield a finding if Cilium is configured not to enforce NetworkPolicies."""
+    for finding in check_policies_enforced(cilium_agents.get_config(ctx)):
+        diagnose = f"{SHOW_CILIUM_CONFIG} | grep -E 'enable-policy:|policy-audit|networkpolicy'"
+        yield _build_finding("policies", "cilium", finding.observed, diagnose, finding.fix)
 
 
 def _list_known_nodes(cluster: Cluster) -> list[Node]:
@@ -229,12 +205,16 @@ def _build_finding(
 def check_cilium(ctx: HealthContext) -> Iterator[Finding]:
     """Yield the findings about Cilium's components, addresses, identities and pod network."""
     portion = "`cilium status` and the pod addresses"
-    if ctx.cluster.is_api_only:
-        checks = [_check_controllers, _check_identities, _check_network]
-    else:
-        has_cli = ctx.applies(portion, Part.CILIUM_CLI, "H25.error", "H25.addresses")
-        check_components = _check_status if has_cli else _check_controllers
-        checks = [check_components, _check_identities, _check_pod_network, _check_network]
+    has_cli = not ctx.cluster.is_api_only and ctx.applies(
+        portion, Part.CILIUM_CLI, "H25.error", "H25.addresses"
+    )
+    checks = [
+        _check_status if has_cli else _check_controllers,
+        _check_identities,
+        cilium_agents.check_pod_network,
+        cilium_agents.check_settings,
+        _check_network,
+    ]
     unreachable = set()
     for check in checks:
         for finding in ctx.isolate("cilium", check(ctx), symptom_of=_EXPLAINED_BY):
@@ -246,7 +226,7 @@ def check_cilium(ctx: HealthContext) -> Iterator[Finding]:
 
 
 def check_lost_events(ctx: HealthContext) -> Iterator[Finding]:
-    """Yield a warning for each agent whose monitor has lost events in the last 24 hours.
+    """Yield a warning for each agent whose monitor or Hubble queue has lost events in 24 hours.
 
     Events that Hubble's ring buffer overwrites are not counted, because that is no loss.
     """
@@ -398,102 +378,6 @@ def _check_identities(ctx: HealthContext) -> Iterator[Finding]:
         )
 
 
-def _check_pod_network(ctx: HealthContext) -> Iterator[Finding]:
-    """Yield a finding for each node that an agent cannot reach through the pod network.
-
-    Only one agent's probes are read, so a fault between two other nodes is not noticed.
-    """
-    # During a roll, kubectl might pick the agent on the node that is being changed.
-    if ctx.cluster.has(Part.RUNBOOK_SITE) and not ctx.roll:
-        health = ctx.query(CiliumCluster).probes()
-    elif agent := _find_ready_agent(ctx):
-        health = ctx.query(CiliumCluster).probes_of(agent)
-    else:
-        message = "no Cilium agent is Ready, so the pod network cannot be tested"
-        yield Finding(
-            message,
-            code="H25.unknown",
-            where="cilium",
-            level=Level.UNKNOWN,
-            symptom_of=_EXPLAINED_BY,
-        )
-        return
-    if health is None or not any(probe.address for probe in health.nodes.values()):
-        message = "Cilium's health checking is disabled, so the pod network is not tested"
-        diagnose = (f"{SHOW_CILIUM_CONFIG} | grep health-checking",)
-        yield Finding(
-            message, code="H25.probes-disabled", where="cilium", level=Level.WARN, diagnose=diagnose
-        )
-        return
-    agents = {
-        pod.node: pod for pod in _get_pods(ctx).values() if is_component_pod(AGENT_DAEMONSET, pod)
-    }
-    peers = {
-        node: probe
-        for node, probe in health.nodes.items()
-        if node != health.local_node
-        and probe.address
-        and _was_serving(ctx, agents.get(node), probe)
-    }
-    failed = {node: probe for node, probe in peers.items() if probe.failed}
-    ctx.record(Measurement("pod_network_unreachable_nodes", len(failed), maximum=0))
-    # If an agent reaches no other node, the problem is most likely on the agent's own node.
-    isolated = len(failed) == len(peers) > 1
-    addresses = value_or_unknown(lambda: _get_wrong_addresses(ctx)) if failed else {}
-    wrong_addresses = {} if isinstance(addresses, Unknown) else addresses
-    for node, probe in failed.items():
-        subject = health.local_node if isolated else node
-        mismatch = [wrong_addresses[subject]] if subject in wrong_addresses else []
-        evidence, repairs = [], _OPEN_PATH_STEPS
-        if probe.has_working_protocol:
-            working, repair = explain_one_failed_protocol(probe)
-            evidence, repairs = [f"{working} reach {node}, so the path is open"], (repair,)
-        yield Finding(
-            (
-                f"the pod network is down between {health.local_node} and "
-                + ("every other node" if isolated else node)
-            ),
-            code="H25.pod-network",
-            where=subject,
-            urgency=Urgency.NODE_DOWN,
-            details=(
-                *mismatch,
-                *evidence,
-                *(f"{protocol} to {node}: {excerpt(error)}" for protocol, error in probe.failed),
-            ),
-            diagnose=(
-                "kubectl -n kube-system exec ds/cilium -c cilium-agent -- cilium-health status",
-            ),
-            fix=(*([get_repair("H25.node-address")] if mismatch else ()), *repairs),
-            symptom_of=(node_cause(subject),),
-            subjects=[
-                Subject(Kind.NETWORK, subject),
-                Subject(Kind.COMPONENT, "cilium-agent", subject),
-            ],
-        )
-
-
-def _find_ready_agent(ctx: HealthContext) -> Reference | None:
-    """Return a Ready agent on a Ready node, in whichever namespace Cilium is installed."""
-    ready_nodes = {name for name, node in get_nodes(ctx).items() if node.is_ready}
-    changing = list_nodes_in_transition(ctx.roll) if ctx.roll else []
-    agents = sorted(
-        (pod for pod in get_pods(ctx) if pod.workload.endswith(f"/{AGENT_DAEMONSET}")),
-        key=lambda pod: pod.node in changing,
-    )
-    return next((pod for pod in agents if pod.ready and pod.node in ready_nodes), None)
-
-
-def _was_serving(ctx: HealthContext, agent: Pod | None, probe: EndpointProbe) -> bool:
-    """Return whether the node's agent was Ready when it was probed. If not, that is the cause."""
-    if agent is None:
-        return True
-    # A roll must wait for a probe that succeeds, or it would go on before the next one has run.
-    if agent.node in ctx.changed:
-        return agent.healthy
-    return agent.healthy and not (probe.probed_at and agent.since and probe.probed_at < agent.since)
-
-
 def _check_lost_events(ctx: HealthContext) -> Iterator[Finding]:
     """Yield a warning for each agent whose count of lost events has grown in 24 hours."""
     status = ctx.query(CiliumStatus).report()
@@ -502,7 +386,11 @@ def _check_lost_events(ctx: HealthContext) -> Iterator[Finding]:
     for name, subject, agent in _list_agents(ctx, status, pods):
         if isinstance(agent, Finding):
             yield agent
-        elif lost := _measure_lost_events(ctx, name, pods.get(name), agent.node_monitor.lost):
+            continue
+        if name in pods and ctx.includes(subject):
+            overflows = _check_queue(ctx, Agent(subject, name))
+            yield from ctx.isolate(subject, overflows, symptom_of=(node_cause(subject),))
+        if lost := _measure_lost_events(ctx, name, pods.get(name), agent.node_monitor.lost):
             total += lost
             message = f"{excerpt(name)} lost {lost} events in 24 hours, so Hubble's flows have gaps"
             yield Finding(
@@ -513,6 +401,19 @@ def _check_lost_events(ctx: HealthContext) -> Iterator[Finding]:
                 urgency=Urgency.AT_RISK,
             )
     ctx.record(Measurement("hubble_lost_events", total, maximum=0))
+
+
+def _check_queue(ctx: HealthContext, agent: Agent) -> Iterator[Finding]:
+    """Yield a warning if the agent has logged that Hubble's queue was full."""
+    if ctx.query(CiliumCluster).count_queue_overflows(agent):
+        yield Finding(
+            f"Hubble's queue in {excerpt(agent.pod)} has overflowed, so its flows have gaps",
+            code="H26.lost-events",
+            where=agent.node,
+            level=Level.WARN,
+            urgency=Urgency.AT_RISK,
+            diagnose=(f"{agent.logs_command} | grep '{QUEUE_IS_FULL}'",),
+        )
 
 
 def _measure_lost_events(ctx: HealthContext, name: str, pod: Pod | None, lost: int) -> int:

@@ -43,10 +43,6 @@ from rke2_acceptance.components.cilium.connectivity_history import (
     check_no_new_log_errors,
     check_no_new_restarts,
 )
-from rke2_acceptance.components.cilium.connectivity_report import (
-    ConnectivityParser,
-    ConnectivityReport,
-)
 from rke2_acceptance.components.cilium.connectivity_start import (
     require_cli_with_cis_support,
     require_no_other_test,
@@ -57,6 +53,10 @@ from rke2_acceptance.drills.sandbox.dry_run import DryRunSandbox
 from rke2_acceptance.drills.sandbox.sandbox import Sandbox, explain_pod_state
 lazy from rke2_acceptance.cluster.inventory.cluster import Cluster
 lazy from rke2_acceptance.cluster.queries.kube.pods import Pod
+lazy from rke2_acceptance.components.cilium.connectivity_report import (
+    ConnectivityParser,
+    ConnectivityReport,
+)
 
 TEST_COMMAND: Final = "cilium connectivity test"
 TEST_NAMESPACE_PREFIX: Final = CILIUM_TEST_NAMESPACE_PREFIX

@@ -14,6 +14,7 @@ from rke2_acceptance.cluster.queries.kube.pods import parse_selected_pods
 from rke2_acceptance.common.findings.verdicts import CheckFailedError
 from rke2_acceptance.common.messages.incidentals import mask_counters, mask_generated_values
 from rke2_acceptance.components.cilium import connectivity, connectivity_history, endpoints, status
+from rke2_acceptance.components.cilium.connectivity_report import ConnectivityParser
 from rke2_acceptance.components.pods.system_components import check_pods_ready
 from rke2_acceptance.components.workers.drain import build_not_evicted_finding
 from rke2_acceptance.procedures.gates import get_gate
@@ -63,7 +64,7 @@ def make_pod(day, node="rke-cp01", owner="DaemonSet", reason=""):
 
 def fail_connections(names, day):
     client = f"cilium-test-1/client-64d966fcbd-{SUFFIXES[day]} (10.64.3.{day + 5})"
-    parser = connectivity.ConnectivityParser()
+    parser = ConnectivityParser()
     for line in (
         "📋 Test Report [cilium-test-1]",
         f"❌ 1/75 tests failed ({len(names)}/600 actions), 40 tests skipped, 1 scenarios skipped:",

@@ -71,8 +71,8 @@ def install_cilium() -> None:
         LabError: Helm failed, or a pod did not become Ready.
     """
     provision_bastion()
-    helm = ("runuser", "-u", topology.SSH_USER, "--", f"{_HOME}/bin/helm", "-n", "kube-system")
-    helm += ("--kubeconfig", workers.ADMIN_KUBECONFIG_PATH)
+    helm = ["runuser", "-u", topology.SSH_USER, "--", f"{_HOME}/bin/helm", "-n", "kube-system"]
+    helm += ["--kubeconfig", workers.ADMIN_KUBECONFIG_PATH]
     if _BASTION.run([*helm, "status", "cilium"]).returncode == 0:
         return
     with progress_step("installing Cilium"):

@@ -8,6 +8,7 @@ import re
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from functools import partial
+from itertools import permutations
 from typing import Any, Final
 
 from rke2_acceptance.cluster.queries.findings import Finding, format_findings, split_into_findings
@@ -16,6 +17,8 @@ lazy from rke2_acceptance.session.outcomes import GateAttempt
 
 type _Revert = Callable[[Sequence[Finding]], Sequence[Finding]]
 _DRIFT_DETAILS: Final = {("drift was seen",), ("drift was not seen as OutOfSync",)}
+_CHECKING_IS_OFF: Final = "endpoint health checking is off"
+_NO_ENDPOINT: Final = f"its CiliumNode names no health endpoint: {_CHECKING_IS_OFF}"
 
 
 @dataclass(frozen=True, slots=True)
@@ -66,7 +69,18 @@ def _revert_details(current: str, earlier: str, findings: Sequence[Finding]) -> 
     ]
 
 
+def _report_missing_endpoints_by_pair(findings: Sequence[Finding]) -> Sequence[Finding]:
+    """Return the findings with each node that lacks a health endpoint once for every other one."""
+    nodes = [finding.where for finding in findings if finding.observed == _NO_ENDPOINT]
+    pairs = [
+        Finding(f"the agent knows no endpoint of {target}: {_CHECKING_IS_OFF}", where=source)
+        for source, target in permutations(nodes, 2)
+    ]
+    return [*(finding for finding in findings if finding.observed != _NO_ENDPOINT), *pairs]
+
+
 REWORDINGS: Final[Mapping[str, Sequence[_Revert]]] = {
+    "0.14.0": (_report_missing_endpoints_by_pair,),
     "0.13.0": (
         partial(
             _revert_details,

@@ -6,7 +6,6 @@ from dataclasses import dataclass
 from typing import Final
 
 from rke2_acceptance.cluster.queries.findings import Diagnose, Finding, Fix, name_causes
-from rke2_acceptance.cluster.queries.kube.pod_exec import ExecTarget, read_exec_output
 from rke2_acceptance.cluster.queries.results import ParseError, excerpt
 from rke2_acceptance.common.findings.causes import Cause
 from rke2_acceptance.common.findings.repairs import Effect
@@ -15,6 +14,7 @@ from rke2_acceptance.common.messages.text import sanitize
 from rke2_acceptance.components.pods.system_components import CILIUM_AGENT, SYSTEM_NAMESPACE
 lazy from rke2_acceptance.cluster.inventory.cluster import Cluster, Node
 lazy from rke2_acceptance.cluster.queries.kube.nodes import NodeList
+lazy from rke2_acceptance.cluster.queries.kube.pod_exec import ExecTarget, read_exec_output
 lazy from rke2_acceptance.cluster.queries.kube.pods import Pod
 lazy from rke2_acceptance.cluster.queries.query import Query
 lazy from rke2_acceptance.cluster.queries.requests import KubeExec

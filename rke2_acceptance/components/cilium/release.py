@@ -328,7 +328,7 @@ def check_agents_use_config(
     if not agents:
         message, hint = "no Cilium agent is running", Diagnose(CILIUM_AGENT.hint)
         return (Finding(message, level=Level.UNKNOWN, hint=hint, may_be_effect=True),)
-    return tuple(check_agent_settings(agents, require_known(installation.config) or {}))
+    return tuple(check_agent_settings(agents, require_known(installation.config or {})))
 
 
 def list_release_warnings(installation: CiliumInstallation) -> list[str]:

@@ -1,12 +1,20 @@
 """Tests of E.5, which checks the Hubble port between all pairs of nodes, and the tunnel."""
 
 import json
+from itertools import permutations
 
 import pytest
 
+from rke2_acceptance.cluster.queries.findings import split_into_findings
 from rke2_acceptance.cluster.queries.results import ParseError
-from rke2_acceptance.components.cilium.lan import CiliumLan, list_lan_warnings
+from rke2_acceptance.common.findings.verdicts import InconclusiveError
+from rke2_acceptance.components.cilium.lan import (
+    CiliumLan,
+    check_lan_allows_cilium,
+    list_lan_warnings,
+)
 from rke2_acceptance.components.cilium.probes import parse_agent_health
+from rke2_acceptance.session.earlier_wordings import REWORDINGS
 from selftests.components import gate_runner
 from selftests.components.cilium.verdicts import expect
 from selftests.components.installed import agent, build_cilium_world, build_port_probe_command, view
@@ -246,3 +254,17 @@ def test_pings_that_do_not_reach_an_endpoint_warn(world):
     world.probe("rke-cp01", "rke-cp03", icmp=BAD)
     (warning,) = expect(world, "E.5", "PASS").facts["remarks"]
     assert "with ICMP did not reach rke-cp03" in warning
+
+
+def test_an_acceptance_of_missing_endpoints_from_release_0_14_still_matches(world):
+    for cilium_node in world.ciliumnodes.values():
+        del cilium_node["spec"]["health"]
+    with pytest.raises(InconclusiveError) as caught:
+        check_lan_allows_cilium(CiliumLan(world.cluster, world).connectivity(), world.cluster)
+    findings = split_into_findings(str(caught.value))
+    for revert in REWORDINGS["0.14.0"]:
+        findings = revert(findings)
+    assert {(finding.where, finding.observed) for finding in findings} == {
+        (source, f"the agent knows no endpoint of {target}: endpoint health checking is off")
+        for source, target in permutations((*CPS, *WORKERS), 2)
+    }

@@ -117,5 +117,5 @@ def test_workloads_with_the_same_fatal_line_share_a_card(run_checks, other, coun
 
 def test_a_quoted_address_is_named(run_checks):
     line = "Error: dial tcp 10.72.0.21:6443: connect: no route to host"
-    (card,) = run_checks(["H17"], *crash("k8s-app=hubble-relay", line))
+    (card,) = run_checks(["H17"], *crash("k8s-app=hubble-ui", line))
     assert "10.72.0.21 is the address of rke-cp01" in card

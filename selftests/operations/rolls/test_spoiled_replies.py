@@ -48,6 +48,7 @@ HARMLESS = [
     ("H1", EMPTY, r"if test -e"),
     ("H13", EMPTY, r"--state=failed|crictl .* version"),
     ("H24", EMPTY, r"keepalived -t|check_rke2_api"),
+    ("H26", EMPTY, r"/log\?container=cilium-agent"),
     ("H41", EMPTY, r"journalctl -k"),
     ("before.prerequisites next.prerequisites", EMPTY, r"\|\| echo"),
     ("before.target-settings next.target-settings", EMPTY, r"\|\| echo|agent/images"),

@@ -7,6 +7,7 @@ import pytest
 
 from rke2_acceptance.cluster.queries.requests import KUBERNETES
 from rke2_acceptance.procedures.gates import Phase
+from selftests.components.joined import NODES
 from selftests.drills.plans import blocks, differences
 from selftests.drills.test_plan import is_command
 from selftests.passed import pass_all_before
@@ -25,10 +26,10 @@ def test_the_commands_of_drain_and_reboot_match_the_plan(tmp_path):
     assert result.status == 0, result.text
     log = log_lines(reports)
     run = log[-1]["run"]
-    plan = [
-        replace(block, sent=frozenset(entry.replace("<run>", run).lower() for entry in block.sent))
-        for block in blocks(planned.text)
-    ]
+    text = planned.text.replace("<run>", run)
+    for number, name in enumerate(NODES):
+        text = text.replace(f"<endpoint of {name}>", f"10.64.{number}.118")
+    plan = [replace(block, sent=frozenset(map(str.lower, block.sent))) for block in blocks(text)]
     (lab,) = (reports / ".lab" / "runs").iterdir()
     lines = [json.loads(line) for line in (lab / "commands.jsonl").read_text("utf-8").splitlines()]
     sent = [f"{line['host']} $ {line['command']}".lower() for line in lines]

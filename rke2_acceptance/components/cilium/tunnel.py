@@ -235,6 +235,7 @@ def _describe_failure(
         message,
         where=node,
         details=details,
+        # Acceptances from the time of Cilium's HTTP probes have these identities.
         identity=[f"the tunnel from {path[0]} to {path[1]} fails {'http'}" for path in shown],
         diagnose=[f"on {source}: nc -vz -w 3 {test.addresses[target]} {HEALTH_PORT}"],
         fix=repairs,

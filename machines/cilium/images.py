@@ -29,7 +29,7 @@ collect() {
     done
 }
 collect agent 'bash clang env ip ipset jq mount nsenter sh'
-collect client 'curl dig ip nc nslookup ping sh tcpdump'
+collect client 'curl dig ip nc nohup nslookup ping sh tcpdump timeout'
 apt-get clean
 """
 # The first process of a container ignores SIGTERM unless it has a handler.

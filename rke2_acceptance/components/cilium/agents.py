@@ -22,6 +22,9 @@ lazy from rke2_acceptance.cluster.queries.requests import KubeExec
 AGENT_LOGS: Final = "kubectl -n kube-system logs -l k8s-app=cilium --tail=200"
 OPERATOR_LOGS: Final = "kubectl -n kube-system logs -l io.cilium/app=operator --tail=200"
 SHOW_CILIUM_CONFIG: Final = "kubectl -n kube-system get cm cilium-config -o yaml"
+SHOW_POLICY_SETTINGS: Final = (
+    f"{SHOW_CILIUM_CONFIG} | grep -E 'enable-policy:|policy-audit|networkpolicy'"
+)
 AGENT_CAUSES: Final = (Cause.CILIUM_AGENT.on(), "E.3 {node}")
 AGENT_CONTAINER: Final = "cilium-agent"
 OPERATOR: Final = "deployment/cilium-operator"

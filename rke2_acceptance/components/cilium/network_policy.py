@@ -22,7 +22,7 @@ from rke2_acceptance.cluster.queries.results import excerpt
 from rke2_acceptance.common.findings.causes import Cause
 from rke2_acceptance.common.findings.repairs import Effect
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
-from rke2_acceptance.components.cilium.agents import SHOW_CILIUM_CONFIG
+from rke2_acceptance.components.cilium.agents import SHOW_POLICY_SETTINGS
 from rke2_acceptance.components.cilium.hubble import Hubble
 lazy from rke2_acceptance.components.cilium.hubble import Flow, Flows
 lazy from rke2_acceptance.drills.sandbox.sandbox import Sandbox
@@ -203,14 +203,14 @@ def check_probe_times_out(attempt: WgetAttempt, server: str, cni: Cni = Cni.CILI
     if attempt.reachability is Reachability.REACHED:
         details = [f"the probe still fetches http://{server}"]
         hint = Diagnose(
-            f"{SHOW_CILIUM_CONFIG} | grep enable-policy"
+            SHOW_POLICY_SETTINGS
             if cni is Cni.CILIUM
             else f"kubectl get pods -A -o wide | grep {cni}"
         )
         observed = f"{cni.capitalize()} does not enforce a default-deny policy"
         repair = get_repair("H25.policies")
         steps = (
-            [reword(repair, f"If `enable-policy` is `never`: {repair}")]
+            [reword(repair, f"If Cilium is set to audit or to ignore policies: {repair}")]
             if cni is Cni.CILIUM
             else []
         )

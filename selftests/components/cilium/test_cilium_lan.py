@@ -250,10 +250,9 @@ def test_the_probes_of_the_hosts_warn_with_a_tunnel_and_with_native_routing(worl
     assert (warning.level, "TCP 4240" in warning) == ("WARN", True)
 
 
-def test_pings_that_do_not_reach_an_endpoint_warn(world):
+def test_an_old_ping_through_a_tunnel_that_works_again_does_not_warn(world):
     world.probe("rke-cp01", "rke-cp03", icmp=BAD)
-    (warning,) = expect(world, "E.5", "PASS").facts["remarks"]
-    assert "with ICMP did not reach rke-cp03" in warning
+    assert not expect(world, "E.5", "PASS").facts.get("remarks")
 
 
 def test_an_acceptance_of_missing_endpoints_from_release_0_14_still_matches(world):

@@ -2,16 +2,18 @@
 
 import json
 from datetime import UTC, datetime
+from ipaddress import ip_address, ip_network
 
 import pytest
 
 from rke2_acceptance.cluster.queries.json_models import convert_json
+from rke2_acceptance.cluster.queries.kube.custom_resources import CiliumNodeObject
 from rke2_acceptance.components.cilium.health import AgentStatus, Endpoint
 from rke2_acceptance.components.cilium.probes import parse_agent_health, select_fresh_probes
 from rke2_acceptance.components.cilium.release import parse_cilium_config
 from rke2_acceptance.components.cilium.settings import check_policies_enforced, parse_drift
 from rke2_acceptance.components.cilium.status import parse_cilium_status
-from rke2_acceptance.components.cilium.tunnel import check_tunnel
+from rke2_acceptance.components.cilium.tunnel import check_tunnel, get_health_addresses
 from rke2_acceptance.lab.components.cilium.cilium import find_agent_pod, iterate_cilium_pods
 from selftests.components.captured import find_capture_by_title
 from selftests.components.cilium.verdicts import expect
@@ -58,6 +60,15 @@ def test_the_probes(title, ready_at, blamed, count):
     test = select_fresh_probes(health, addresses, since)
     assert [finding.where for finding in check_tunnel(test, {}, {})] == blamed
     assert (len(test.errors), health.host_failures) == (count, {})
+
+
+def test_each_ciliumnode_has_its_health_endpoint_in_its_own_range():
+    items = convert_json(json.loads(real("six nodes with a cluster pool"))["items"], list[CiliumNodeObject])
+    addresses = get_health_addresses(items, (item.name for item in items))
+    assert len(addresses) == 6
+    for item in items:
+        (cidr,) = item.spec.ipam.pod_cidrs
+        assert ip_address(addresses[item.name]) in ip_network(cidr)
 
 
 def test_the_configuration_passes(world):

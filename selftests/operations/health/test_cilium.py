@@ -285,3 +285,30 @@ def test_an_overflow_of_hubbles_queue_warns(lab):
 
     assert h26(lab).findings == []
     assert h26(lab, overflow).levels == {f"H26.lost-events {WORKER}": "WARN"}
+
+
+HEALTH_ENDPOINT_ERROR = (
+    'controller cilium-health-ep is failing since 6s (4x): Get "http://10.64.1.27:4240/hello": '
+    "dial tcp 10.64.1.27:4240: connect: no route to host"
+)
+
+
+@pytest.mark.thorough
+@pytest.mark.parametrize(
+    ("error", "ready_seconds", "verdict"),
+    [
+        (HEALTH_ENDPOINT_ERROR, 20, "PASS"),
+        (HEALTH_ENDPOINT_ERROR, 200, "FAIL"),
+        ("controller sync-lb-maps is failing since 6s (4x)", 20, "FAIL"),
+        ({}, 20, "FAIL"),
+    ],
+)
+def test_only_a_new_agents_health_endpoint_may_fail(lab, error, ready_seconds, verdict):
+    pods = []
+    h26(lab, lambda world: pods.append(find_agent_pod(world.objects, world.hosts[WORKER])))
+    name = pods[0]["metadata"]["name"]
+    report = json.loads(find_capture_by_title("cilium-cli-0.19.1.out", "well").stdout)
+    report["errors"]["cilium"] = {name: {"Errors": [error], "Warnings": []}}
+    status = reply(BASTION, "cilium status", json.dumps(report))
+    result = h25(lab, status, ready_for(ready_seconds, on=WORKER))
+    assert result.verdict == verdict, result.text

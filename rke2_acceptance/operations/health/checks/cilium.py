@@ -20,7 +20,7 @@ from rke2_acceptance.cluster.queries.subjects import Kind, Subject
 from rke2_acceptance.components.cilium import status as cli
 from rke2_acceptance.components.cilium.agents import (
     OPERATOR_LOGS,
-    SHOW_CILIUM_CONFIG,
+    SHOW_POLICY_SETTINGS,
     Agent,
     list_joined_nodes,
 )
@@ -58,6 +58,7 @@ _EXPLAINED_BY: Final = (_AGENTS_CAUSE, API_CAUSE)
 _WAIVABLE_AS_CILIUM: Final = (("H25", "cilium"),)
 _NOT_A_TRANSITION: Final = re.compile(r"BackOff|Err|Invalid|OOMKilled")
 _ENDPOINTS_NOT_READY: Final = re.compile(r"\d+ endpoints are not ready")
+_HEALTH_ENDPOINT_ERROR: Final = "controller cilium-health-ep is failing"
 _BROKEN_ENDPOINT_STATES: Final = frozenset({"not-ready", "invalid"})
 
 
@@ -155,8 +156,9 @@ def _check_node_addresses(ctx: HealthContext, nodes: Collection[str]) -> Iterato
 def _check_policy_enforcement(ctx: HealthContext) -> Iterator[Finding]:
     """Yield a finding if Cilium is configured not to enforce NetworkPolicies."""
     for finding in check_policies_enforced(cilium_agents.get_config(ctx)):
-        diagnose = f"{SHOW_CILIUM_CONFIG} | grep -E 'enable-policy:|policy-audit|networkpolicy'"
-        yield _build_finding("policies", "cilium", finding.observed, diagnose, finding.fix)
+        yield _build_finding(
+            "policies", "cilium", finding.observed, SHOW_POLICY_SETTINGS, finding.fix
+        )
 
 
 def _list_known_nodes(cluster: Cluster) -> list[Node]:
@@ -288,16 +290,16 @@ def _check_error_entry(
 ) -> Iterator[Finding]:
     """Yield a finding for one entry of the report's `errors`, unless it is a normal transition."""
     component, name, problems = entry
-    if not problems.errors and all(
+    errors = problems.errors or ()
+    is_new = name in pods and ctx.now - pods[name].since < cilium_agents.ENDPOINT_START
+    if all(is_new and str(error).startswith(_HEALTH_ENDPOINT_ERROR) for error in errors) and all(
         _is_harmless(status, name, warning) for warning in problems.warnings or ()
     ):
         return
     # The entry is about the whole component, or about a pod that has been replaced meanwhile.
     unready = [pod for pod in pods.values() if is_component_pod(component, pod) and not pod.healthy]
     affected = [pods[name]] if name in pods else unready
-    crashing = any(
-        "CrashLoopBackOff" in text for text in iter_error_messages(problems.errors or ())
-    )
+    crashing = any("CrashLoopBackOff" in text for text in iter_error_messages(errors))
     if affected and not crashing and all(_is_in_transition(ctx, pod) for pod in affected):
         return
     finding = cli.describe_problems(status, component, name, problems, ctx.cluster)

@@ -41,7 +41,7 @@ lazy from rke2_acceptance.operations.health.context import HealthContext
 
 _EXPLAINED_BY: Final = (f"workload kube-system/{AGENT_DAEMONSET}", API_CAUSE)
 _NO_EXEC: Final = "the kubeconfig's user may not exec into Cilium's agents"
-_ENDPOINT_START: Final = timedelta(minutes=2)
+ENDPOINT_START: Final = timedelta(minutes=2)
 """An agent starts its health endpoint only after it has become Ready."""
 
 
@@ -135,7 +135,7 @@ def _ignore_starting_endpoints(
     A roll waits for the endpoint of a node that it has changed.
     """
     reached = {target for _, target in test.open_paths}
-    starting = {node for node, ready in since.items() if ctx.now - ready < _ENDPOINT_START}
+    starting = {node for node, ready in since.items() if ctx.now - ready < ENDPOINT_START}
     starting = starting - reached - set(ctx.changed)
     errors = {path: error for path, error in test.errors.items() if path[1] not in starting}
     return replace(test, errors=errors)

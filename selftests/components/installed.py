@@ -110,7 +110,7 @@ class CiliumWorld(JoinedWorld):
         return Reply(json.dumps([{"name": DRIFT, "value": drift}]))
 
     def _answer(self, request):
-        if isinstance(request, HostCommand) and re.search("/4240|^ping", request.command):
+        if isinstance(request, HostCommand) and re.search("/42[45]0|^ping", request.command):
             return self._answer_tunnel_test(request)
         if not isinstance(request, KubeExec):
             return super()._answer(request)

@@ -135,7 +135,7 @@ CHECKS: Final = (
         "H25",
         "cilium",
         (Part.CILIUM,),
-        host_portion="the agents' status and a live test of the tunnel",
+        host_portion="the agents' status and settings, and the tunnel",
         partial_claim="Cilium runs, and has identities left.",
     ),
     Check("H26", "hubble", (Part.HUBBLE, Part.CILIUM_CLI), access=Access.HOSTS),

@@ -16,8 +16,8 @@ lazy from rke2_acceptance.cluster.inventory.cluster import Cluster, Node
 lazy from rke2_acceptance.cluster.queries.kube.nodes import NodeList
 lazy from rke2_acceptance.cluster.queries.kube.pod_exec import ExecTarget, read_exec_output
 lazy from rke2_acceptance.cluster.queries.kube.pods import Pod
-lazy from rke2_acceptance.cluster.queries.query import Query
-lazy from rke2_acceptance.cluster.queries.requests import KubeExec
+lazy from rke2_acceptance.cluster.queries.query import Query, Uncached
+lazy from rke2_acceptance.cluster.queries.requests import KubeExec, NoResponse
 
 AGENT_LOGS: Final = "kubectl -n kube-system logs -l k8s-app=cilium --tail=200"
 OPERATOR_LOGS: Final = "kubectl -n kube-system logs -l io.cilium/app=operator --tail=200"
@@ -80,8 +80,14 @@ def query_agent_output[T](
     *,
     statuses: Collection[int] = (0,),
 ) -> Query[T]:
-    """Run a command in the agent, and parse its output if it exits with one of these statuses."""
-    result = yield agent.build_request(cluster, argv)
+    """Run a command in the agent, and parse its output if it exits with one of these statuses.
+
+    The command must only read, because it is repeated once if its connection closes.
+    """
+    request = agent.build_request(cluster, argv)
+    result = yield request
+    if isinstance(result, NoResponse) and result.seconds < cluster.limits.connect:
+        result = yield Uncached(request)
     with name_causes(*(cause.format(node=agent.node) for cause in AGENT_CAUSES)):
         output = read_exec_output(result)
     problem, details = f"exited with status {output.rc}", [excerpt(output.stderr or output.stdout)]

@@ -333,11 +333,10 @@ def _check_test_results(report: ConnectivityReport) -> Iterator[Finding]:
         names = format_first_names(map(excerpt, failed_tests), _MAX_LISTED_NAMES)
         details = [names or "the report does not name them"]
         # A test that fails outside an action has no line in the report.
-        actions = [
-            action
-            for name in failed_tests
-            for action in report.actions_by_failed_test.get(name, ())
-        ] or report.errors
+        by_test = [report.actions_by_failed_test.get(name, ()) for name in failed_tests]
+        actions = [action for listed in by_test for action in listed]
+        if not all(by_test) or not actions:
+            actions = [*report.errors] or actions
         details += [f"first: {excerpt(action)}" for action in actions[:1]]
         if actions[1:]:
             details[-1] += f", and {format_omitted(len(actions) - 1)}"

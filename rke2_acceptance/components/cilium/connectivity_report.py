@@ -60,7 +60,7 @@ _SINGLE_NODE = re.compile(r"\u2139\ufe0f? +Single-node environment detected")
 _FAILED_TEST = re.compile(r"Test \[(?P<name>[^\]]+)\]:")
 _STEP_PREFIXES: Final = ("[=]", "[-]", "[.]")
 # The symbol is written separately, so another namespace's line can come between it and the text.
-_HEALTH_GAVE_UP = re.compile(r"(?:🟥 )?cilium-health probe on '[^']*' failed: (?P<why>.*)")
+_HEALTH_GAVE_UP = re.compile(r"cilium-health probe on '[^']*' failed: (?P<why>.*)")
 _FAILED_ACTION = re.compile(r"(?:❌|🟥) (?P<what>\S.*)")
 
 
@@ -204,7 +204,7 @@ class ConnectivityParser:
 
     def _parse_problem(self, text: str, report: ConnectivityReport) -> None:
         """Add an error or a warning that is printed while the tests run to `report`."""
-        if match := _HEALTH_GAVE_UP.fullmatch(text):
+        if match := _HEALTH_GAVE_UP.search(text):
             # All agents share one deadline, so only the first error says what is wrong.
             if not report.health_error:
                 report.health_error = shorten(match["why"], _MAX_ERROR_LENGTH)

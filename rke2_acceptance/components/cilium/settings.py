@@ -51,7 +51,7 @@ class AgentSettings:
     """The judged settings that an agent started with, and how many of all its settings differ."""
 
     values: Mapping[str, str]
-    drift: int
+    drift: int | None  # None if the agent has no such metric
 
 
 class _Metric(JsonModel, frozen=True):
@@ -59,10 +59,10 @@ class _Metric(JsonModel, frozen=True):
     value: float = 0
 
 
-def parse_drift(text: str) -> int:
+def parse_drift(text: str) -> int | None:
     """Parse the drift metric from `cilium-dbg metrics list`. Before 1.17, Cilium has none."""
     metrics = () if text.strip() == "null" else as_json(list[_Metric])(text)
-    return sum(int(metric.value) for metric in metrics if metric.name == _DRIFT_METRIC)
+    return next((int(metric.value) for metric in metrics if metric.name == _DRIFT_METRIC), None)
 
 
 def parse_setting_files(text: str) -> dict[str, str]:
@@ -152,10 +152,10 @@ def _check_one_agent(
         Effect.REPLACES_PODS,
     )
     steps = [restart, *list_restart_steps(agent.namespace)]
+    drift = len(keys) if settings.drift is None else settings.drift
     if values.get(_SOURCES_KEY, "").count('"kind"') > 1:
-        # The node overrides some settings on purpose, which the drift metric allows for.
-        if not settings.drift:
-            keys = [key for key in keys if key in _list_keys_disabling_policies(values)]
+        # The node overrides some settings on purpose. The metric allows for that, but names no key.
+        keys = [key for key in keys if key in _list_keys_disabling_policies(values)]
         override = "If a CiliumNodeConfig or the Node's annotation sets it, correct that first."
         steps.insert(0, Fix(override, Effect.CHANGES_ETCD))
     if keys:
@@ -167,11 +167,11 @@ def _check_one_agent(
             + " and ".join(excerpt(_get_value(config, key)) for key in keys),
             fix=steps,
         )
-    elif settings.drift:
+    elif drift:
         is_known = _SOURCES_KEY in values
         yield Finding(
             f"its Cilium agent differs from cilium-config in "
-            f"{format_count(settings.drift, 'setting')}, until it is restarted",
+            f"{format_count(drift, 'setting')}, until it is restarted",
             where=agent.node,
             level=Level.WARN if is_known else Level.UNKNOWN,
             details=[] if is_known else ["the pod has no copy of its settings that shows which"],

@@ -20,10 +20,10 @@ from rke2_acceptance.cluster.queries.subjects import Kind, Subject
 from rke2_acceptance.common.findings.causes import Cause
 from rke2_acceptance.common.findings.repairs import Effect, Premise
 from rke2_acceptance.common.messages.text import format_first_names
-from rke2_acceptance.components.cilium.agents import AGENT_CAUSES
+from rke2_acceptance.components.cilium.agents import AGENT_CAUSES, list_restart_steps
 lazy from rke2_acceptance.cluster.queries.kube.custom_resources import CiliumNodeObject
 
-HEALTH_PORT: Final = 4240
+_HEALTH_PORT: Final = 4240
 MAX_LISTED_NODES: Final = 6
 _TUNNEL_PORTS: Final = {"vxlan": 8472, "geneve": 6081}
 _WIREGUARD_PORT: Final = 51871
@@ -32,6 +32,11 @@ _CHECK_NATIVE_ROUTES: Final = Fix(
     "route itself only to a node in the same subnet.",
     Effect.HARMLESS,
     premise=Premise.NATIVE_ROUTING,
+)
+_RESTART_ENDPOINT: Final = Fix(
+    "The tunnel works, but the endpoint does not listen. If that lasts, restart the agents:",
+    Effect.STOPS,
+    Effect.REPLACES_PODS,
 )
 
 type Path = tuple[str, str]
@@ -53,6 +58,7 @@ class TunnelTest:
     errors: Mapping[Path, str] = field(default_factory=dict)
     pinged: Collection[Path] = ()
     unknown: Mapping[str, Unknown] = field(default_factory=dict)
+    port: int = _HEALTH_PORT
 
     @property
     def open_paths(self) -> list[Path]:
@@ -79,47 +85,67 @@ def get_health_addresses(
     return addresses
 
 
+def get_health_port(config: Mapping[str, str]) -> int:
+    """Return the port of the health endpoints according to the data of cilium-config."""
+    return _get_port(config, "cluster-health-port", _HEALTH_PORT)
+
+
+def _get_port(config: Mapping[str, str], key: str, default: int) -> int:
+    """Return the port that a setting names. Cilium takes 0 for the default."""
+    with suppress(ValueError):
+        return int(config.get(key, "")) or default
+    return default
+
+
 class Tunnel(Observer):
     """Queries that send traffic through Cilium's pod network."""
 
     @query
     def test(
-        self, addresses: Mapping[str, str], sources: Collection[str] | None = None
+        self,
+        addresses: Mapping[str, str],
+        sources: Collection[str] | None = None,
+        port: int = _HEALTH_PORT,
     ) -> Query[TunnelTest]:
-        """Connect to each endpoint from the preceding node, so that the cost is linear.
+        """Connect to each endpoint from the preceding node and from the first, at a linear cost.
 
+        The ring alone would cross a firewall between two groups of nodes at only two of them.
         After a failure, a third node connects to the target and is connected to by the source,
         which shows whose fault it is.
 
         Args:
             addresses: The nodes that take part, with their endpoints.
             sources: The only nodes that run a command unless a test fails, or None for all.
+            port: The endpoints' port.
         """
         nodes = self.cluster.nodes
         usable = [n.name for n in nodes if n.name in addresses and not n.unreachable_reason]
         chosen = {name for name in usable if sources is None or name in sources}
         # A node's own endpoint can only be tested from another node.
         chosen.update([name for name in usable if name not in chosen][: max(0, 2 - len(chosen))])
-        errors, unknown = yield from self._connect(_plan_paths(addresses, chosen), addresses)
+        paths = [*_plan_ring(addresses, chosen)]
+        if sources is None:
+            paths += ((first, name) for first in usable[:1] for name in addresses if name != first)
+        errors, unknown = yield from self._connect(paths, addresses, port)
         failed = [path for path, error in errors.items() if error]
         if not failed:
-            return TunnelTest(addresses, errors, (), unknown)
+            return TunnelTest(addresses, errors, (), unknown, port)
         witnesses = [name for name in usable if name not in unknown]
-        paths = _plan_cross_checks(failed, errors, witnesses)
+        paths = [*_plan_cross_checks(failed, errors, witnesses)]
         pings = {
             path: self.command_on(path[0], f"ping -c 1 -W 2 {addresses[path[1]]}")
             for path in failed
         }
-        (retried, _), replies = yield self._connect(paths, addresses), pings
+        (retried, _), replies = yield self._connect(paths, addresses, port), pings
         pinged = [
             path
             for path, reply in replies.items()
             if isinstance(reply, CommandResult) and reply.rc == 0
         ]
-        return TunnelTest(addresses, errors | retried, pinged, unknown)
+        return TunnelTest(addresses, errors | retried, pinged, unknown, port)
 
     def _connect(
-        self, paths: Iterable[Path], addresses: Mapping[str, str]
+        self, paths: Iterable[Path], addresses: Mapping[str, str], port: int
     ) -> Query[tuple[dict[Path, str], dict[str, Unknown]]]:
         """Return the error on each path that has an endpoint, and the nodes that could not test."""
         targets: dict[str, dict[str, str]] = {}
@@ -129,7 +155,7 @@ class Tunnel(Observer):
         probe, timeout = self.observer_for(Ports).probe, self.cluster.limits.connect
         results = yield {
             source: or_unknown(
-                probe.subquery(source, list(dict.fromkeys(named.values())), timeout, HEALTH_PORT)
+                probe.subquery(source, list(dict.fromkeys(named.values())), timeout, port)
             )
             for source, named in targets.items()
         }
@@ -143,7 +169,7 @@ class Tunnel(Observer):
         return errors, unknown
 
 
-def _plan_paths(names: Collection[str], sources: Collection[str]) -> Iterator[Path]:
+def _plan_ring(names: Collection[str], sources: Collection[str]) -> Iterator[Path]:
     """Yield a path to each node from the nearest source before it, as if they formed a ring."""
     source = next((name for name in reversed(list(names)) if name in sources), None)
     for name in names:
@@ -166,11 +192,6 @@ def _plan_cross_checks(
         if others:
             witness = min(others, key=lambda name: (name not in working, name in suspects))
             yield from ((witness, target), (source, witness))
-
-
-def uses_native_routing(config: Mapping[str, str]) -> bool:
-    """Return whether cilium-config says that the pod network has no tunnel."""
-    return config.get("routing-mode") == "native" or config.get("tunnel") == "disabled"
 
 
 def check_tunnel(
@@ -214,10 +235,12 @@ def _describe_failure(
     source, target = shown[0]
     message = f"the tunnel does not reach {node}'s endpoint {excerpt(test.addresses[node])}"
     if not inbound:
-        message = f"{node} reaches no other node through the tunnel"
+        message = f"{node} reaches none of the tested nodes through the tunnel"
     details = [wrong_address] if wrong_address else []
     repairs = [get_repair("H25.node-address")] if wrong_address else []
-    if any(path in test.pinged for path in paths):
+    if all(test.errors[path] == TcpResult.REFUSED for path in paths):
+        repairs += (_RESTART_ENDPOINT, *list_restart_steps())
+    elif any(path in test.pinged for path in paths):
         details.append("pings cross the tunnel, so its port is open")
         repairs.append(get_repair("network.tcp"))
     else:
@@ -228,7 +251,7 @@ def _describe_failure(
     ):
         if peers:
             names, error = format_first_names(peers, MAX_LISTED_NODES), next(iter(peers.values()))
-            details.append(f"TCP {HEALTH_PORT} {direction} {names}: {excerpt(error)}")
+            details.append(f"TCP {test.port} {direction} {names}: {excerpt(error)}")
     # Packets that vanish leave no trace in the agent's log, so its warnings would only mislead.
     is_dropped = all(test.errors[path] == TcpResult.TIMED_OUT for path in paths)
     return Finding(
@@ -237,7 +260,7 @@ def _describe_failure(
         details=details,
         # Acceptances from the time of Cilium's HTTP probes have these identities.
         identity=[f"the tunnel from {path[0]} to {path[1]} fails {'http'}" for path in shown],
-        diagnose=[f"on {source}: nc -vz -w 3 {test.addresses[target]} {HEALTH_PORT}"],
+        diagnose=[f"on {source}: nc -vz -w 3 {test.addresses[target]} {test.port}"],
         fix=repairs,
         symptom_of=AGENT_CAUSES,
         may_be_effect=True,
@@ -248,11 +271,10 @@ def _describe_failure(
 def _list_steps_to_open_tunnel(config: Mapping[str, str]) -> list[Fix]:
     """Return the repairs for a path on which nothing arrives, with the port that Cilium uses."""
     port = _TUNNEL_PORTS.get(config.get("tunnel-protocol", ""), _TUNNEL_PORTS["vxlan"])
-    with suppress(ValueError):
-        port = int(config.get("tunnel-port", "")) or port
+    port = _get_port(config, "tunnel-port", port)
     if config.get("enable-wireguard") == "true":
         port = _WIREGUARD_PORT
-    elif uses_native_routing(config):
+    elif config.get("routing-mode") == "native" or config.get("tunnel") == "disabled":
         return [_CHECK_NATIVE_ROUTES]
     text = f"If a firewall is between the nodes, allow UDP {port} in both directions."
     return [Fix(text, Effect.HARMLESS)]

@@ -56,6 +56,14 @@ def test_a_nodes_own_override_only_fails_if_it_disables_policies(world, override
     assert not outcome.facts.get("remarks")
 
 
+@pytest.mark.parametrize("metric", ["null", NO_DRIFT.stdout.replace("}", ', "value": 1}')])
+def test_a_difference_that_may_be_the_nodes_own_override_warns(world, metric):
+    world.old_settings[AGENT] = OVERRIDDEN | {"tunnel-protocol": "geneve"}
+    world.ends[f"{AGENT} cilium-dbg"] = Reply(metric)
+    (warning,) = expect(world, "E.7", "PASS").facts["remarks"]
+    assert (warning.where, RESTART in warning) == ("rke-cp02", True)
+
+
 def test_an_agent_without_the_metric_is_judged_by_its_files(world):
     world.ends[f"{AGENT} cilium-dbg"] = Reply("null\n")
     expect(world, "E.7", "PASS")

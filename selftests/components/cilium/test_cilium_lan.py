@@ -115,14 +115,14 @@ def test_the_cluster_prefix_of_node_names_is_ignored():
     health = view("rke-cp01")
     for node in (health["local"], *health["nodes"]):
         node["name"] = f"wetopi/{node['name']}"
+    health["nodes"][1]["host"]["primary-address"]["icmp"] = BAD
     report = parse_agent_health(json.dumps(health))
-    assert (report.local_node, list(report.nodes)) == ("rke-cp01", [*CPS, *WORKERS])
+    assert (report.local_node, list(report.host_failures)) == ("rke-cp01", ["rke-cp02"])
 
 
-@pytest.mark.parametrize("probe", [{"lastProbed": "yesterday"}, {"status": 3}])
-def test_a_malformed_probe_is_refused(world, probe):
-    world.probe("rke-cp01", "rke-cp03", http=GOOD | probe)
-    with pytest.raises(ParseError, match=next(iter(probe))):
+def test_a_malformed_probe_is_refused(world):
+    get_host_probes(world, "rke-cp01", "rke-cp03")["primary-address"]["http"] = GOOD | {"status": 3}
+    with pytest.raises(ParseError, match="status"):
         parse_agent_health(json.dumps(world.views[agent("rke-cp01")]))
 
 

@@ -67,7 +67,8 @@ def test_the_failed_tests_come_first():
     failed, dropped, filtered = check_connectivity_passed(report)
     assert failed.observed == "4 of 55 connectivity tests failed"
     assert all(name in failed.details[0] for name in FAILED_TESTS)
-    assert failed.details[1].endswith("and 1 more")
+    # That test failed outside an action, so the totals do not have its error.
+    assert failed.details[1].startswith("first: `Failed to execute tcpdump")
     assert (dropped, len(filtered.identity)) == (drops, 27)
 
 

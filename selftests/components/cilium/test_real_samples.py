@@ -1,7 +1,6 @@
 """The parsers read whole outputs of Cilium 1.20.1, and the lab prints the same shapes."""
 
 import json
-from datetime import UTC, datetime
 from ipaddress import ip_address, ip_network
 
 import pytest
@@ -9,11 +8,11 @@ import pytest
 from rke2_acceptance.cluster.queries.json_models import convert_json
 from rke2_acceptance.cluster.queries.kube.custom_resources import CiliumNodeObject
 from rke2_acceptance.components.cilium.health import AgentStatus, Endpoint
-from rke2_acceptance.components.cilium.probes import parse_agent_health, select_fresh_probes
+from rke2_acceptance.components.cilium.probes import parse_agent_health
 from rke2_acceptance.components.cilium.release import parse_cilium_config
 from rke2_acceptance.components.cilium.settings import check_policies_enforced, parse_drift
 from rke2_acceptance.components.cilium.status import parse_cilium_status
-from rke2_acceptance.components.cilium.tunnel import check_tunnel, get_health_addresses
+from rke2_acceptance.components.cilium.tunnel import get_health_addresses
 from rke2_acceptance.lab.components.cilium.cilium import find_agent_pod, iterate_cilium_pods
 from selftests.components.captured import find_capture_by_title
 from selftests.components.cilium.verdicts import expect
@@ -49,21 +48,16 @@ def test_the_piece_of_the_log_in_a_crashed_agents_error_is_not_quoted(world):
     assert "level=" not in expect(world, "E.2", "FAIL", "exited with code 255`").text
 
 
-@pytest.mark.parametrize(
-    ("title", "ready_at", "blamed", "count"),
-    [("healthy", 0, [], 5), (BLOCKED, 0, ["rke-platform02"], 5), (BLOCKED, 9, [], 0)],
-)
-def test_the_probes(title, ready_at, blamed, count):
+@pytest.mark.parametrize("title", ["healthy", BLOCKED])
+def test_the_probes_of_the_hosts_succeed_with_and_without_the_tunnel(title):
     health = parse_agent_health(real(title))
-    addresses = {node: probe.address for node, probe in health.nodes.items()}
-    since = dict.fromkeys(NODES, datetime(2027, 1, 10, ready_at, tzinfo=UTC))
-    test = select_fresh_probes(health, addresses, since)
-    assert [finding.where for finding in check_tunnel(test, {}, {})] == blamed
-    assert (len(test.errors), health.host_failures) == (count, {})
+    assert (health.local_node in NODES, health.host_failures) == (True, {})
 
 
 def test_each_ciliumnode_has_its_health_endpoint_in_its_own_range():
-    items = convert_json(json.loads(real("six nodes with a cluster pool"))["items"], list[CiliumNodeObject])
+    items = convert_json(
+        json.loads(real("six nodes with a cluster pool"))["items"], list[CiliumNodeObject]
+    )
     addresses = get_health_addresses(items, (item.name for item in items))
     assert len(addresses) == 6
     for item in items:

@@ -4,6 +4,7 @@ from itertools import combinations, permutations
 
 import pytest
 
+from rke2_acceptance.components.cilium.lan import CiliumLan, _check_restarted_node
 from rke2_acceptance.components.cilium.tunnel import Tunnel, check_tunnel
 from selftests.components import gate_runner
 from selftests.components.installed import NODES
@@ -34,7 +35,7 @@ def test_only_the_blocked_worker_is_named_with_the_port_in_use(tmp_path, monkeyp
         assert "UDP 8472" in text
         assert "UDP 6081" in run_with({"tunnel-protocol": "geneve"}).text
         assert "UDP 8473" in run_with({"tunnel-port": "8473"}).text
-        run_with({"routing-mode": "native"}).expect("PASS")
+        assert "has a route" in run_with({"routing-mode": "native"}).expect("FAIL").text
         lab.reset()
         lab.apply(fault("health-checking-off"))
         assert "was not checked" in run_with({}).expect("PASS").facts["remarks"][0]
@@ -49,10 +50,42 @@ def list_blamed(world, names=NODES, sources=None):
     return [finding.where for finding in check_tunnel(run_test(world, names, sources), {}, {})]
 
 
-def test_each_node_is_tested_once_in_each_direction(world):
+def test_each_node_is_tested_in_each_direction_with_one_command(world):
     sources, targets = zip(*run_test(world).open_paths, strict=True)
-    assert sorted(sources) == sorted(targets) == sorted(NODES)
+    assert set(sources) == set(targets) == set(NODES)
+    assert len(sources) < 2 * len(NODES)
     assert len(world.sent) == len(NODES)
+
+
+@pytest.mark.parametrize("repaired", [(), (NODES[2], NODES[5])])
+def test_a_firewall_between_servers_and_agents_fails_until_it_is_open_for_all(world, repaired):
+    world.closed = {
+        (source, target): "124"
+        for source, target in permutations(NODES, 2)
+        if (source in NODES[:3]) != (target in NODES[:3]) and not {source, target} & {*repaired}
+    }
+    assert set(list_blamed(world)) >= set(NODES[3:]) - set(repaired)
+
+
+@pytest.mark.parametrize(("value", "port"), [("4250", 4250), ("0", 4240), ("$(reboot)", 4240)])
+def test_the_configured_port_of_the_endpoints_is_used(world, value, port):
+    world.config["cluster-health-port"] = value
+    CiliumLan(world.cluster, world).tunnel()
+    assert str(world.sent).count(f"/dev/tcp/$a/{port}") == len(NODES)
+
+
+def test_an_endpoint_that_refuses_is_not_blamed_on_a_firewall(world):
+    refused = "1 bash: connect: Connection refused"
+    world.closed = {(node, WORKER): refused for node in NODES}
+    (finding,) = check_tunnel(run_test(world), {}, {})
+    assert "does not listen" in finding.fix[0]
+
+
+@pytest.mark.parametrize(("blocked", "level"), [(WORKER, "FAIL"), (NODES[1], "WARN")])
+def test_after_a_reboot_only_the_rebooted_node_fails(world, blocked, level):
+    world.cut_off(blocked)
+    (finding,) = _check_restarted_node(CiliumLan(world.cluster, world).tunnel_of(WORKER), WORKER)
+    assert (finding.where, finding.level) == (blocked, level)
 
 
 def test_two_sources_are_enough_to_reach_every_node(world):

@@ -6,6 +6,7 @@ from datetime import date, timedelta
 import pytest
 
 from rke2_acceptance.cluster.inventory.cluster import Waiver
+from rke2_acceptance.lab.components.cilium import cilium
 from rke2_acceptance.lab.components.cilium.cilium import find_agent_pod
 from rke2_acceptance.operations.health.checks.cilium import check_cilium, check_lost_events
 from selftests.components.captured import find_capture_by_title
@@ -166,13 +167,9 @@ def test_a_wrong_address_of_a_ciliumnode_warns_or_explains_the_failure(lab):
 
 @pytest.mark.thorough
 @pytest.mark.parametrize(("seconds", "levels"), [(5, []), (600, ["FAIL"])])
-def test_only_the_endpoint_of_a_new_agent_may_be_silent(lab, seconds, levels):
-    silent = reply("*", r"in 10.64.4.118;.*/4240", "10.64.4.118 124\n")
-    again = [
-        reply("*", rf"in 10.64.4.118 {ip};.*/4240", f"10.64.4.118 124\n{ip} 0\n")
-        for ip in (f"10.64.{number}.118" for number in range(6))
-    ]
-    result = h25(lab, silent, *again, ready_for(seconds, on=WORKER))
+def test_only_the_endpoint_of_a_new_agent_may_be_silent(lab, monkeypatch, seconds, levels):
+    monkeypatch.setattr(cilium, "reaches_health_endpoint", lambda _, __, host: host.name != WORKER)
+    result = h25(lab, ready_for(seconds, on=WORKER))
     assert list(result.levels.values()) == levels
 
 
@@ -183,34 +180,15 @@ def test_a_new_agent_does_not_excuse_a_dead_tunnel(lab):
 
 
 @pytest.mark.thorough
-class TestWithOnlyTheApi:
-    @pytest.mark.parametrize("node", ["rke-cp01", WORKER])
-    def test_a_failed_probe_names_the_node(self, lab, node):
-        result = h25(lab, fault("tunnel-blocked", node=node), api_login=LOGIN)
-        assert result.levels == {f"H25.pod-network {node}": "FAIL"}
-        assert "hello" not in result.text
+def test_with_only_a_kubeconfig_no_command_runs_in_an_agent(lab):
+    result = h25(lab, fault("api-answers", request="/exec", status=500), api_login=LOGIN)
+    assert (result.verdict, result.findings) == ("PASS", [])
+    assert "the agents' status and settings, and the tunnel" in result.facts["left_out"]
 
-    @pytest.mark.parametrize("changes", [[], [fault("tunnel-blocked", node=WORKER)]])
-    def test_a_probe_from_before_the_agent_was_ready_does_not_count(self, lab, changes):
-        result = h25(lab, *changes, ready_for(0, on=WORKER), api_login=LOGIN)
-        assert result.levels == {"H25.unknown cilium": "UNKNOWN"}
-        assert f"no result yet for {WORKER}" in result.text
 
-    def test_new_agents_are_not_taken_for_disabled_health_checking(self, lab):
-        result = h25(lab, ready_for(0), api_login=LOGIN)
-        assert result.levels == {"H25.unknown cilium": "UNKNOWN"}
-        assert "disabled" not in result.text
-
-    def test_an_agent_with_old_settings_fails(self, lab):
-        result = h25(lab, fault("cilium-old-setting"), api_login=LOGIN)
-        assert result.levels == {"H25.old-settings rke-cp02": "FAIL"}
-
-    def test_without_permission_to_exec_both_parts_are_left_out(self, lab):
-        forbidden = fault("api-answers", request="/exec", status=403)
-        result = h25(lab, forbidden, api_login=LOGIN)
-        assert (result.verdict, result.findings) == ("PASS", [])
-        assert {"the pod network", "the agents' settings"} <= result.facts["left_out"].keys()
-        assert h25(lab, forbidden).verdict == "UNKNOWN"
+@pytest.mark.thorough
+def test_a_command_in_an_agent_is_repeated_after_its_connection_has_closed(lab):
+    assert h25(lab, fault("api-cuts", request=r"/exec\?.*grep", times=1)).verdict == "PASS"
 
 
 @pytest.mark.thorough

@@ -75,8 +75,7 @@ H25.pod-network:
   policy: [caused-by-restart]
   meaning: >-
     A node's health endpoint cannot be reached through the pod network, or the node reaches no
-    other. With SSH, each node connects to the next one now. With only the API, one agent's last
-    probe counts if it is newer than the node's agent.
+    other. Each node connects to the next one, and the first node connects to all.
   repair: >-
     If a firewall is between the nodes, allow the tunnel in both directions: UDP 8472 for VXLAN,
     6081 for Geneve, or 51871 for WireGuard.

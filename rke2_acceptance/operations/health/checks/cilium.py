@@ -207,16 +207,17 @@ def _build_finding(
 def check_cilium(ctx: HealthContext) -> Iterator[Finding]:
     """Yield the findings about Cilium's components, addresses, identities and pod network."""
     portion = "`cilium status` and the pod addresses"
-    has_cli = not ctx.cluster.is_api_only and ctx.applies(
-        portion, Part.CILIUM_CLI, "H25.error", "H25.addresses"
-    )
-    checks = [
-        _check_status if has_cli else _check_controllers,
-        _check_identities,
-        cilium_agents.check_pod_network,
-        cilium_agents.check_settings,
-        _check_network,
-    ]
+    if ctx.cluster.is_api_only:
+        checks = [_check_controllers, _check_identities, _check_network]
+    else:
+        has_cli = ctx.applies(portion, Part.CILIUM_CLI, "H25.error", "H25.addresses")
+        checks = [
+            _check_status if has_cli else _check_controllers,
+            _check_identities,
+            cilium_agents.check_pod_network,
+            cilium_agents.check_settings,
+            _check_network,
+        ]
     unreachable = set()
     for check in checks:
         for finding in ctx.isolate("cilium", check(ctx), symptom_of=_EXPLAINED_BY):

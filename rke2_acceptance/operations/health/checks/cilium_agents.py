@@ -5,7 +5,6 @@ from dataclasses import replace
 from datetime import datetime, timedelta
 from typing import Any, Final
 
-from rke2_acceptance.cluster.inventory.access import Reason, ReasonCode
 from rke2_acceptance.cluster.queries.context import Measurement, node_cause
 from rke2_acceptance.cluster.queries.findings import Finding, Level, Urgency
 from rke2_acceptance.cluster.queries.kube import objects
@@ -16,11 +15,6 @@ from rke2_acceptance.cluster.queries.subjects import Kind, Subject
 from rke2_acceptance.common.messages.text import format_first_names
 from rke2_acceptance.components.cilium.agents import SHOW_CILIUM_CONFIG, Agent
 from rke2_acceptance.components.cilium.node_addresses import describe_wrong_addresses
-from rke2_acceptance.components.cilium.probes import (
-    PROBES_COMMAND,
-    CiliumProbes,
-    select_fresh_probes,
-)
 from rke2_acceptance.components.cilium.release import (
     build_cilium_config_request,
     parse_cilium_config,
@@ -33,6 +27,7 @@ from rke2_acceptance.components.cilium.tunnel import (
     TunnelTest,
     check_tunnel,
     get_health_addresses,
+    get_health_port,
 )
 from rke2_acceptance.components.pods.system_components import SYSTEM_NAMESPACE
 from rke2_acceptance.operations.diagnosis.causes import API_CAUSE
@@ -40,7 +35,6 @@ from rke2_acceptance.operations.health.policy import classify_message
 lazy from rke2_acceptance.operations.health.context import HealthContext
 
 _EXPLAINED_BY: Final = (f"workload kube-system/{AGENT_DAEMONSET}", API_CAUSE)
-_NO_EXEC: Final = "the kubeconfig's user may not exec into Cilium's agents"
 ENDPOINT_START: Final = timedelta(minutes=2)
 """An agent starts its health endpoint only after it has become Ready."""
 
@@ -69,25 +63,14 @@ def _get_ready_agents(ctx: HealthContext) -> dict[Agent, datetime]:
     }
 
 
-def _lacks_permission(ctx: HealthContext, agent: Agent, portion: str) -> bool:
-    """Leave the portion out if the run has only a kubeconfig that may not exec, as a reader's."""
-    if not ctx.cluster.is_api_only:
-        return False
-    (result,) = ctx.client.send([agent.build_request(ctx.cluster, PROBES_COMMAND)]).values()
-    if is_forbidden := objects.is_forbidden(result):
-        ctx.leave_out(portion, Reason(_NO_EXEC, ReasonCode.NO_ACCESS))
-    return is_forbidden
-
-
 def check_settings(ctx: HealthContext) -> Iterator[Finding]:
     """Yield a finding for each agent that runs with other settings than cilium-config has."""
-    ready = _get_ready_agents(ctx)
     agents = [
-        agent for agent in ready if agent.namespace == SYSTEM_NAMESPACE and ctx.includes(agent.node)
+        agent
+        for agent in _get_ready_agents(ctx)
+        if agent.namespace == SYSTEM_NAMESPACE and ctx.includes(agent.node)
     ]
-    if not agents or _lacks_permission(
-        ctx, min(ready, key=ready.__getitem__), "the agents' settings"
-    ):
+    if not agents:
         return
     config = get_config(ctx)
     for finding in check_agent_settings(ctx.query(CiliumSettings).by_agent(agents), config):
@@ -117,14 +100,10 @@ def check_pod_network(ctx: HealthContext) -> Iterator[Finding]:
             message, code="H25.probes-disabled", where="cilium", level=Level.WARN, diagnose=diagnose
         )
         return
-    if ctx.cluster.is_api_only:
-        oldest = min(agents, key=agents.__getitem__)
-        if len(agents) == 1 or _lacks_permission(ctx, oldest, "the pod network"):
-            return
-        test = select_fresh_probes(ctx.query(CiliumProbes).of_agent(oldest), addresses, since)
-    else:
-        test = _ignore_starting_endpoints(ctx, ctx.query(Tunnel).test(addresses, ctx.hosts), since)
-    yield from _check_results(ctx, test)
+    config = value_or_unknown(lambda: get_config(ctx))
+    config = {} if isinstance(config, Unknown) else config
+    test = ctx.query(Tunnel).test(addresses, ctx.hosts, get_health_port(config))
+    yield from _check_results(ctx, _ignore_starting_endpoints(ctx, test, since), config)
 
 
 def _ignore_starting_endpoints(
@@ -141,17 +120,13 @@ def _ignore_starting_endpoints(
     return replace(test, errors=errors)
 
 
-def _check_results(ctx: HealthContext, test: TunnelTest) -> Iterator[Finding]:
+def _check_results(
+    ctx: HealthContext, test: TunnelTest, config: Mapping[str, str]
+) -> Iterator[Finding]:
     """Yield the nodes that are cut off, and an UNKNOWN finding if one has no result."""
-    config: dict[str, str] | Unknown = {}
-    wrong_addresses = {}
-    if any(test.errors.values()):
-        config = value_or_unknown(lambda: get_config(ctx))
-        wrong_addresses = get_wrong_addresses(ctx)
+    wrong_addresses = get_wrong_addresses(ctx) if any(test.errors.values()) else {}
     failures = 0
-    for finding in check_tunnel(
-        test, {} if isinstance(config, Unknown) else config, wrong_addresses
-    ):
+    for finding in check_tunnel(test, config, wrong_addresses):
         if finding.level is Level.UNKNOWN:
             yield from _classify_unknown(ctx, finding)
             continue

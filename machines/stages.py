@@ -15,6 +15,7 @@ from enum import StrEnum
 from typing import Final
 
 from machines import faults, releases, tarballs, topology
+from machines.cilium.directory import get_cilium_dir
 from machines.console import print_line
 from machines.errors import LabError
 
@@ -144,6 +145,9 @@ def resolve_selection(values: Sequence[str]) -> frozenset[str]:
     if Stage.ALL_FAULTS in selected:
         stages = _RUNBOOK_STAGES | {Stage.PLANS, Stage.FIRST_SEAL}
         selected |= stages | {fault.name for fault in faults.FAULTS}
+    if Stage.WORKERS in selected and get_cilium_dir():
+        # Phase E is then measured, and waits for the drills of phase F6.
+        selected |= {Stage.DRILLS}
     return _select_for_real_rke2(selected) if tarballs.is_real_rke2() else selected
 
 

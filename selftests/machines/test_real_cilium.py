@@ -9,6 +9,7 @@ from machines import __main__ as cli
 from machines import lab, tarballs
 from machines.cilium import directory, images, installation, stage
 from machines.errors import LabError
+from machines.stages import resolve_selection
 from machines.suite import SuiteRun, UnexpectedResultError
 
 FILES = (*directory._SINGLE_FILES, f"{directory.BPF_SOURCES}/bpf_lxc.c", "chart/Chart.yaml")
@@ -33,6 +34,12 @@ def test_without_the_variable_the_lab_needs_no_cilium(monkeypatch):
 
 def test_a_complete_directory_is_used(unpacked):
     assert directory.get_cilium_dir() == unpacked
+
+
+def test_only_a_real_cilium_makes_the_workers_wait_for_the_drills(unpacked, monkeypatch):
+    assert resolve_selection(["workers"]) == {"drills", "workers"}
+    monkeypatch.delenv("RKE2_LAB_CILIUM")
+    assert resolve_selection(["workers"]) == {"workers"}
 
 
 @pytest.mark.parametrize("name", FILES)

@@ -292,7 +292,8 @@ def _check_error_entry(
     """Yield a finding for one entry of the report's `errors`, unless it is a normal transition."""
     component, name, problems = entry
     errors = problems.errors or ()
-    is_new = name in pods and ctx.now - pods[name].since < cilium_agents.ENDPOINT_START
+    since = pods[name].since if name in pods else None
+    is_new = since is not None and ctx.now - since < cilium_agents.ENDPOINT_START
     if all(is_new and str(error).startswith(_HEALTH_ENDPOINT_ERROR) for error in errors) and all(
         _is_harmless(status, name, warning) for warning in problems.warnings or ()
     ):

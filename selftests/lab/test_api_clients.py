@@ -155,7 +155,8 @@ def test_a_slow_api_still_responds(harness):
 
 
 def test_a_truncated_response_is_not_accepted(harness):
-    harness.inject_fault("api-cuts", {"request": "/leases", "times": 1})
+    # A read is repeated once.
+    harness.inject_fault("api-cuts", {"request": "/leases", "times": 2})
     assert not isinstance(harness.get("/apis/coordination.k8s.io/v1/leases"), HttpResponse)
     assert isinstance(harness.get("/apis/coordination.k8s.io/v1/leases"), HttpResponse)
 

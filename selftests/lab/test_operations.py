@@ -113,9 +113,9 @@ def test_pod_counts_match_the_number_of_nodes(phase, nodes):
 def test_each_agent_reports_on_every_node(phase, nodes):
     world = world_at(phase)
     for node in CPS:
-        result = parse_agent_health(run_cilium_health(world, node).out)
-        assert result.local_node == node
-        assert len(result.nodes) == nodes
+        output = run_cilium_health(world, node).out
+        assert parse_agent_health(output).local_node == node
+        assert len(json.loads(output)["nodes"]) == nodes
 
 
 def test_cilium_health_fails_without_its_socket():

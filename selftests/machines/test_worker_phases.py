@@ -190,7 +190,7 @@ def test_a_healthy_lab_advances_without_being_recreated(state, monkeypatch):
     monkeypatch.setattr(lab, "_apply_control_planes", apply)
     monkeypatch.setattr(lab, "stop_lab", lambda: calls.append("down"))
     monkeypatch.setattr(lab, "check_lab_healthy", lambda _: [])
-    monkeypatch.setattr(workers, "join_workers", lambda token: calls.append(f"join {token}"))
+    monkeypatch.setattr(workers, "join_workers", lambda token, **_: calls.append(f"join {token}"))
     for module, name, step in (
         (ceph_routing, "create_bastion_checkout", "checkout"),
         (gateway_plan, "prepare_gateway_plan", "plan"),

@@ -34,7 +34,7 @@ _CHECK_NATIVE_ROUTES: Final = Fix(
     premise=Premise.NATIVE_ROUTING,
 )
 _RESTART_ENDPOINT: Final = Fix(
-    "The tunnel works, but the endpoint does not listen. If that lasts, restart the agents:",
+    "The node is reachable, but its endpoint does not listen. If that lasts, restart the agents:",
     Effect.STOPS,
     Effect.REPLACES_PODS,
 )

@@ -88,11 +88,9 @@ def test_the_example_role_covers_every_request_of_the_checks(lab):
     assert {check: result.verdict for check, result in results.items()} == dict.fromkeys(
         checks, "PASS"
     )
-    # H25 tries to exec into Cilium's agents, and does without that.
-    commands = [request for request in lab.requests if not isinstance(request, KubeGet)]
-    assert {request.container for request in commands} == {"cilium-agent"}
+    assert {type(request) for request in lab.requests} == {KubeGet}
     allowed = {(rule.group, rule.resource) for rule in list_needed_permissions()}
-    for request in set(lab.requests).difference(commands):
+    for request in lab.requests:
         words = request.path.partition("?")[0].split("/")[1:]
         # H19 tries Helm's Secrets, and does without them.
         if words != ["readyz"] and "owner%3Dhelm" not in request.path:

@@ -77,8 +77,8 @@ H25.pod-network:
     A node's health endpoint cannot be reached through the pod network, or the node reaches no
     other. Each node connects to the next one, and the first node connects to all.
   repair: >-
-    If a firewall is between the nodes, allow the tunnel in both directions: UDP 8472 for VXLAN,
-    6081 for Geneve, or 51871 for WireGuard.
+    If a firewall is between the nodes, allow the pod network's traffic in both directions. The
+    finding names the port.
   effects: [harmless]
 
 H25.probes-disabled:

@@ -1,5 +1,7 @@
 """Tests of what ops01 and the agents report about Cilium, using the suite's own commands."""
 
+import json
+
 import pytest
 
 from rke2_acceptance.cluster.queries.host.git import (

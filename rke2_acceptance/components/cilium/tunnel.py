@@ -155,9 +155,9 @@ class Tunnel(Observer):
         probe, timeout = self.observer_for(Ports).probe, self.cluster.limits.connect
         results = yield {
             source: or_unknown(
-                probe.subquery(source, list(dict.fromkeys(named.values())), timeout, port)
+                probe.subquery(source, list(dict.fromkeys(peers.values())), timeout, port)
             )
-            for source, named in targets.items()
+            for source, peers in targets.items()
         }
         unknown = {name: result for name, result in results.items() if isinstance(result, Unknown)}
         errors = {
@@ -231,8 +231,8 @@ def _describe_failure(
 ) -> Finding:
     """Return the finding for a node at which these paths fail."""
     inbound = [path for path in paths if path[1] == node]
-    shown = inbound or paths
-    source, target = shown[0]
+    quoted = inbound or paths
+    source, target = quoted[0]
     message = f"the tunnel does not reach {node}'s endpoint {excerpt(test.addresses[node])}"
     if not inbound:
         message = f"{node} reaches none of the tested nodes through the tunnel"
@@ -259,7 +259,7 @@ def _describe_failure(
         where=node,
         details=details,
         # Acceptances from the time of Cilium's HTTP probes have these identities.
-        identity=[f"the tunnel from {path[0]} to {path[1]} fails {'http'}" for path in shown],
+        identity=[f"the tunnel from {path[0]} to {path[1]} fails {'http'}" for path in quoted],
         diagnose=[f"on {source}: nc -vz -w 3 {test.addresses[target]} {test.port}"],
         fix=repairs,
         symptom_of=AGENT_CAUSES,

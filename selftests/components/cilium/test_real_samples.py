@@ -65,6 +65,11 @@ def test_each_ciliumnode_has_its_health_endpoint_in_its_own_range():
         assert ip_address(addresses[item.name]) in ip_network(cidr)
 
 
+def test_an_agents_own_settings_show_that_it_is_still_in_audit_mode(world):
+    world.ends[f"{agent('rke-cp02')} grep"] = Reply(real("an agent in audit mode"))
+    expect(world, "E.7", "FAIL", "runs with policy-audit-mode `true`, but")
+
+
 def test_the_configuration_passes(world):
     world.config = parse_cilium_config(real("as installed"))
     assert not expect(world, "E.7", "PASS").facts.get("remarks")

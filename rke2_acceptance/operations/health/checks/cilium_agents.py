@@ -160,7 +160,7 @@ def _describe_unknown(message: str, **fields: Any) -> Finding:
 
 
 def _classify_unknown(ctx: HealthContext, finding: Finding) -> Iterator[Finding]:
-    """Yield why a node could not be asked, as an effect if that node, Cilium or the API is down."""
+    """Yield why a node could not be queried, as an effect if it, Cilium or the API is down."""
     return classify_message(
         "H25.unknown", "cilium", finding, ctx.cluster, level=Level.UNKNOWN, symptom_of=_EXPLAINED_BY
     )

@@ -7,6 +7,7 @@ run, and the lab's time passes only in `pass_time`, so a whole restore is quick 
 import asyncio
 import re
 import selectors
+import shlex
 from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime
 from importlib import import_module
@@ -15,8 +16,10 @@ from unittest.mock import patch
 from rke2_acceptance.cluster.inventory.loader import load_inventory
 from rke2_acceptance.cluster.queries.requests import (
     CommandResult,
+    ExecResult,
     HostCommand,
     HttpResponse,
+    KubeExec,
     NoResponse,
 )
 from rke2_acceptance.cluster.transport.adaptation import adapt_request
@@ -99,6 +102,12 @@ class LabClient:
         server = next(filter(world.is_api_ready, world.control_planes), None)
         if server is None:
             return NoResponse(request, "the API is down", now, 0)
+        if isinstance(request, KubeExec):
+            kubectl = f"{server.data_dir}/bin/kubectl --kubeconfig /etc/rancher/rke2/rke2.yaml"
+            target = ("-n", request.namespace, "exec", request.pod, "-c", request.container)
+            command = f"{kubectl} {shlex.join([*target, '--', *request.argv])}"
+            status, streams = self._lab.run_shell(server.name, command)
+            return ExecResult(request, status, bytes(streams.out), bytes(streams.err), now, 0)
         certificate = server.files.read(f"{server.data_dir}/server/tls/client-kube-apiserver.crt")
         identity = parse_client_identity(certificate)
         response = handle_api_request(world, server, "GET", request.path, identity)

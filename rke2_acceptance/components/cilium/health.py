@@ -1,5 +1,6 @@
 """What health reads about Cilium's agents: their pods, status, identities and lost events."""
 
+from http import HTTPStatus
 from typing import Final
 from urllib.parse import quote
 
@@ -9,7 +10,7 @@ from rke2_acceptance.cluster.queries.kube import objects
 from rke2_acceptance.cluster.queries.kube.model import parse_list_size
 from rke2_acceptance.cluster.queries.kube.pods import parse_selected_pods
 from rke2_acceptance.cluster.queries.query import Observer, Query, query
-from rke2_acceptance.cluster.queries.requests import KubeGet
+from rke2_acceptance.cluster.queries.requests import HttpResponse, KubeGet
 from rke2_acceptance.components.cilium.agents import AGENT_CONTAINER
 from rke2_acceptance.components.pods.system_components import (
     CILIUM_AGENT,
@@ -80,6 +81,9 @@ class CiliumCluster(Observer):
             self.cluster.limits.kubectl,
             is_log=True,
         )
+        if isinstance(result, HttpResponse) and result.status == HTTPStatus.BAD_REQUEST:
+            # The container has not started yet, so it has lost nothing.
+            return 0
         return objects.parse_response(result, lambda text: text.count(QUEUE_IS_FULL))
 
 

@@ -54,7 +54,8 @@ def test_an_incomplete_or_invalid_response_is_a_rejection(kube, get):
             else "invalid HTTP response"
         )
         assert_rejected(get(), message, "10.72.0.20:6443: ", "GET /", "sent from wetopi-ops01")
-        assert len(api.requests) == 1
+        # A read is repeated once if its connection closes, whereas a health check never is.
+        assert len(api.requests) == 1 + (raw_response in cut and get == kube.get)
 
 
 def test_an_oversized_body_is_an_error(kube):

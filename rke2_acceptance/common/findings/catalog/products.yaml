@@ -83,7 +83,7 @@ H25.pod-network:
 
 H25.probes-disabled:
   policy: []
-  meaning: Cilium's health checking is off, so this check cannot test the pod network.
+  meaning: A node has no health endpoint, usually because health checking is off, so it is not tested.
   limit: There is no threshold, and it only warns.
   repair: >-
     Turn on health checking in Cilium's values and restart the agents, or test the pod network with

@@ -147,11 +147,18 @@ def _check_results(
     untested = [node for node in test.addresses if node not in tested]
     if untested and len(test.addresses) > 1 and not test.unknown:
         names = format_first_names(untested, MAX_LISTED_NODES)
-        yield _describe_unknown(
-            f"the pod network has no result yet for {names}",
-            details=["an agent that has just started needs a few minutes for its first result"],
-            diagnose=["kubectl get pods -A -l k8s-app=cilium -o wide"],
-        )
+        fields: dict[str, Any] = {
+            "details": ["an agent that has just started needs a few minutes for its endpoint"],
+            "diagnose": ["kubectl get pods -A -l k8s-app=cilium -o wide"],
+        }
+        message = f"the pod network has no result yet for {names}"
+        if any(test.addresses[node] for node in untested):
+            yield _describe_unknown(message, **fields)
+        else:
+            # A node without a health endpoint only warns, as all do with health checking off.
+            yield Finding(
+                message, code="H25.probes-disabled", where="cilium", level=Level.WARN, **fields
+            )
 
 
 def _describe_unknown(message: str, **fields: Any) -> Finding:
